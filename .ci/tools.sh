@@ -30,6 +30,27 @@ has() {
     }
 }
 
+# Succeeds if tests may mount a tmpfs, and make namespaces.
+has_root() {
+    if [ "$(id -u)" != 0 ] || ! unshare --mount --pid --fork --mount-proc mount -t tmpfs tmpfs /tmp 2>/dev/null; then
+        skipped "the tests that mount a tmpfs or make namespaces, because they need root on Linux"
+        return 1
+    fi
+}
+
+# Makes `cargo test` run the slow tests too. They need optimized nodes, which take a third of the CPU time. Debug
+# assertions stay on.
+use_full_tests() {
+    export CARGO_PROFILE_TEST_OPT_LEVEL=s CARGO_PROFILE_TEST_LTO=off CARGO_PROFILE_TEST_CODEGEN_UNITS=2
+    export CARGO_PROFILE_TEST_INCREMENTAL=false
+    export RUSTFLAGS="${RUSTFLAGS:-} --cfg full_tests"
+}
+
+# The same for the tests that need root, if this machine can run them.
+use_root_tests() {
+    if has_root; then export RUSTFLAGS="${RUSTFLAGS:-} --cfg root_tests"; fi
+}
+
 # use_python REQUIREMENTS: installs this file of tests/system in target/venv, and puts its programs on the PATH.
 use_python() {
     if python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' &&

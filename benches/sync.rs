@@ -152,7 +152,7 @@ impl Pair {
                 store: uuid::Uuid::from_bytes(*peer.replica.as_bytes()),
                 http: String::new(),
                 peer: String::new(),
-                metered: false,
+                is_leaf: false,
                 is_time_source: false,
                 ephemeral: false,
                 unix_ms: UNIX_MS,

@@ -93,8 +93,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Makes the node keep one connection, send few bytes and listen nowhere, as suits a laptop.
-    /// In a cluster with a secret, use [`Self::join`] instead.
+    /// Makes the node a leaf with a metered link, as suits a laptop: it keeps one connection, sends
+    /// few bytes and listens nowhere. In a cluster with a secret, use [`Self::join`] instead.
     pub const fn metered(mut self) -> Self {
         self.config.link = LinkKind::Metered;
         self

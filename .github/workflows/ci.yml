@@ -57,11 +57,15 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install stable --profile minimal --no-self-update && rustup default stable
-      - run: cargo build --profile test --workspace --all-targets --locked
+      - name: Build
+        run: |
+          source .ci/tools.sh && use_full_tests
+          cargo build --profile test --workspace --all-targets --locked
       - name: Test
         run: |
           # The tests run many nodes in one process, and macOS allows only 256 open files by default.
           if [ "$RUNNER_OS" = macOS ]; then ulimit -Sn 10240; fi
+          source .ci/tools.sh && use_full_tests
           cargo test --workspace --locked --no-fail-fast
 
   nightly-checks:

@@ -3,7 +3,7 @@
     python3 -m benches.system.age                  all parts: about 40 minutes
     python3 -m benches.system.age --seconds 30 --starts 1000 starts layout
 
-    starts    three nodes, one of them metered, after many starts and a crash loop
+    starts    three nodes, one of them a leaf, after many starts and a crash loop
     layout    the same history in a sharded cluster
     idle      a single node: its wake-ups, and its CPU time with many channels
     counts    increments of one counter with idempotency keys, compared with PUTs of new keys

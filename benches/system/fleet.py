@@ -358,7 +358,7 @@ def waves(cleanup, options, size):
     cleanup.callback(hub.kill)
     hub.start(env=ENVIRONMENT).wait_until_ready()
     invitation = hub.invite_leaves(size, **SHOP_SCOPE)
-    shops = []
+    shops, hub_cpu_s = [], [cpu_s(hub.process)]
     for first in range(0, size, WAVE_SHOPS):
         for shop in shops:
             shop.kill()
@@ -369,6 +369,7 @@ def waves(cleanup, options, size):
             cleanup.callback(shop.kill)
         with ThreadPoolExecutor(8) as threads:
             list(threads.map(fill, shops))
+        hub_cpu_s.append(cpu_s(hub.process))
     time.sleep(SETTLE_S)
 
     def cpu_for(sales):
@@ -385,6 +386,8 @@ def waves(cleanup, options, size):
     idle_s = cpu_for(0)
     return {
         "keys of each shop": keys,
+        "first 100 joins, CPU s": hub_cpu_s[:3][-1] - hub_cpu_s[0],
+        "last 100 joins, CPU s": hub_cpu_s[-1] - hub_cpu_s[-3:][0],
         "hub, MiB": proc(hub.process, "status", "VmRSS") / 1024,
         "idle hub, % of a core": 100 * idle_s / seconds,
         "CPU for a sale, ms": (cpu_for(sales) - idle_s) * 1000 / sales,

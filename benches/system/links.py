@@ -534,20 +534,20 @@ def report_delays(row, what, seconds, goal_s, limit_s):
     row.report(what, measured, f"{goal_s} s", max(seconds) <= goal_s)
 
 
-def quiet(row, nodes, is_metered):
+def quiet(row, nodes, is_leaf):
     options = row.options
-    if is_metered and "--join" not in subprocess.check_output(
+    if is_leaf and "--join" not in subprocess.check_output(
         [options.program, "serve", "--help"], text=True
     ):
         raise Skipped("this program has no --join")
     link = Link(10 * MBIT, home_nodes=nodes - 1)
-    ship, home = row.cluster(link, "metered" if is_metered else None)
+    ship, home = row.cluster(link, "metered" if is_leaf else None)
     row.begin()
     time.sleep(options.settle_s)
     before = link.bytes
     time.sleep(options.idle_s)
     idle_per_s = (link.bytes - before) / options.idle_s
-    goal = 2e6 if is_metered else IDLE_GOALS[nodes]
+    goal = 2e6 if is_leaf else IDLE_GOALS[nodes]
     row.report("at rest, per day", size(idle_per_s * DAY_S), size(goal), idle_per_s * DAY_S <= goal)
 
     writers = {"ship": [ship], "home": [home[-1]], "both": [ship, home[-1]]}[options.writer]
@@ -562,7 +562,7 @@ def quiet(row, nodes, is_metered):
     keys = [f"note/{number}" for number in range(options.writes)]
     if not all(node.has(key) for node in (ship, home[0]) for key in keys):
         raise RuntimeError("not all writes have arrived")
-    goal = (1e3 if nodes <= 3 else 2e3) if is_metered else 2e3 * (nodes - 1)
+    goal = (1e3 if nodes <= 3 else 2e3) if is_leaf else 2e3 * (nodes - 1)
     row.report("isolated write of 100 B", size(cost), size(goal), cost <= goal)
     row.report(
         "its disk writes, on each node",
@@ -609,7 +609,7 @@ ROWS = {
     "photos-up-tag": partial(photos, is_upload=True, prefix="%7Bteam%7D"),
     "photos-down-tag": partial(photos, is_upload=False, prefix="%7Bteam%7D"),
     **{
-        f"{mode}-{nodes}": partial(quiet, nodes=nodes, is_metered=mode == "metered")
+        f"{mode}-{nodes}": partial(quiet, nodes=nodes, is_leaf=mode == "metered")
         for mode in ("metered", "default")
         for nodes in IDLE_GOALS
     },

@@ -54,6 +54,10 @@ impl<K: Ord + Clone, E: MapEntry> IndexedMap<K, E> {
         self.rows.iter().map(|(key, row)| (key, &row.entry))
     }
 
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = (K, E)> {
+        self.rows.into_iter().map(|(key, row)| (key, row.entry))
+    }
+
     /// Returns a copy of the stored key, if it has a value.
     pub(crate) fn live_key<Q: Ord + ?Sized>(&self, key: &Q) -> Option<K>
     where
@@ -144,8 +148,8 @@ impl<K: Ord + Clone, E: MapEntry> IndexedMap<K, E> {
 impl<K: Ord + Clone, E: MapEntry> Crdt for IndexedMap<K, E> {
     fn merge(&mut self, other: Self) -> bool {
         let mut has_changed = false;
-        for (key, row) in other.rows {
-            has_changed |= self.merge_entry(key, row.entry);
+        for (key, entry) in other.into_entries() {
+            has_changed |= self.merge_entry(key, entry);
         }
         has_changed
     }

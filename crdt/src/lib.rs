@@ -14,7 +14,6 @@ mod pn_counter;
 mod primitives;
 pub mod raw;
 mod replica;
-mod slots;
 mod tombstones;
 mod traits;
 mod version;

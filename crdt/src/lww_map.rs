@@ -1,11 +1,28 @@
 //! The last-writer-wins map: a register for each key.
+//!
+//! A merge takes each key on its own, so edits of different keys never meet. Within one key:
+//!
+//! 1. A write or a removal cancels the values that its writer had seen.
+//! 2. Of the values that remain, the one with the greatest `(timestamp, dot)` is visible. The
+//!    others are conflicts.
+//!
+//! | key | Ann's copy | Bob's copy | merged |
+//! |---|---|---|---|
+//! | font | serif (9:00) | | serif |
+//! | theme | light (9:05) | dark (9:10) | dark, with the conflict light |
+//!
+//! Neither rule depends on the order in which writes arrive, so all copies end the same.
+//!
+//! Source: Shapiro, Preguiça, Baquero, Zawirski, "A comprehensive study of Convergent and
+//! Commutative Replicated Data Types" (INRIA RR-7506, 2011). The first rule is that of its
+//! multi-value register (section 3.2.2), and the second that of its LWW register (section 3.2.1).
 
 use std::{borrow::Borrow, collections::BTreeMap};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    DocumentWriter, LwwRegister,
+    Crdt, DocumentWriter, LwwRegister, Version,
     indexed_map::{IndexedMap, MapEntry},
     lww_register::Write,
     map_methods::impl_map,
@@ -28,6 +45,13 @@ use crate::{
 /// there.edit(&mut bob, |map, writer| map.insert(writer, "theme", "dark"));
 /// here.merge(&there);
 /// assert!(here.iter().eq([(&"theme", &"dark")]));
+///
+/// // Both set the same key. Bob's clock is later.
+/// here.edit(&mut ann, |map, writer| map.insert(writer, "size", "small"));
+/// there.edit(&mut bob, |map, writer| map.insert(writer, "size", "large"));
+/// here.merge(&there);
+/// assert_eq!(here["size"], "large");
+/// assert!(here.conflicts("size").eq([&"small"]));
 /// ```
 ///
 /// A counter as a value would lose concurrent counts, so that does not compile. Take an
@@ -94,6 +118,41 @@ impl<K: Ord + Clone, V: Clone> LwwMap<K, V> {
     }
 }
 
+impl<K: Ord + Clone, V: Clone> Crdt for LwwMap<K, V> {
+    /// Merges the two registers of each key.
+    fn merge(&mut self, other: Self) -> bool {
+        let mut has_changed = false;
+        for (key, register) in other.entries.into_entries() {
+            // `LwwRegister::merge` drops the values that either copy has cancelled (rule 1), and
+            // orders the rest by `RegisterWrite::beats` (rule 2).
+            has_changed |= self.entries.merge_entry(key, register);
+        }
+        has_changed
+    }
+
+    fn delta(&self, since: &Version) -> Self {
+        let entries = self.entries.delta(since);
+        Self { entries }
+    }
+
+    fn clear(&mut self, writer: &mut DocumentWriter<'_>) {
+        self.entries.clear(writer);
+    }
+
+    fn is_cleared(&self) -> bool {
+        self.entries.is_cleared()
+    }
+
+    fn compact(&mut self, stable: &Version) {
+        self.entries.compact(stable);
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> {
+        self.entries.dots()
+    }
+}
+
+// The methods that every map has, such as `get` and `iter`.
 impl_map!(LwwMap, Clone);
 
 /// The saved values of one replica. An id and a full time for each would be larger than most data.

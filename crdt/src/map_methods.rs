@@ -3,8 +3,6 @@
 /// `$map` has an `IndexedMap` in its field `entries`, and its values have the trait `$bound`.
 macro_rules! impl_map {
     ($map:ident, $bound:ident) => {
-        $crate::impl_crdt!($map<K, V> { entries } where K: Ord + Clone, V: $bound);
-
         impl<K: Ord + Clone, V: $bound> $map<K, V> {
             /// Returns the value of a key.
             pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
@@ -64,7 +62,11 @@ macro_rules! impl_map {
             }
 
             /// Removes the keys for which `keep` returns false.
-            pub fn retain(&mut self, writer: &mut DocumentWriter<'_>, keep: impl FnMut(&K, &V) -> bool) {
+            pub fn retain(
+                &mut self,
+                writer: &mut DocumentWriter<'_>,
+                keep: impl FnMut(&K, &V) -> bool,
+            ) {
                 self.entries.retain(writer, keep);
             }
 
@@ -76,7 +78,9 @@ macro_rules! impl_map {
 
         impl<K, V> Default for $map<K, V> {
             fn default() -> Self {
-                Self { entries: IndexedMap::default() }
+                Self {
+                    entries: IndexedMap::default(),
+                }
             }
         }
 

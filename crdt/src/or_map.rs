@@ -86,6 +86,7 @@ impl<K: Ord + Clone, V: Crdt> OrMap<K, V> {
     }
 }
 
+impl_crdt!(OrMap<K, V> { entries } where K: Ord + Clone, V: Crdt);
 impl_map!(OrMap, Crdt);
 
 impl<K: Ord + Clone + Serialize, V: Crdt + Serialize> Serialize for OrMap<K, V> {

@@ -1,10 +1,14 @@
 //! The counter that goes up and down.
+//!
+//! It has the slots of a [`GCounter`], and merges by the rule in `g_counter.rs`. The textbook
+//! design has two such counters, one for increments and one for decrements. One is enough here,
+//! because a merge finds the later copy of a slot by its last write, and not by its total.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Crdt as _, DocumentWriter, impl_crdt, slots::Slots};
+use crate::{Crdt as _, DocumentWriter, GCounter, impl_crdt};
 
 /// A counter that goes up and down. A reset cancels only the counts that its copy has.
 ///
@@ -24,7 +28,7 @@ use crate::{Crdt as _, DocumentWriter, impl_crdt, slots::Slots};
 #[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PnCounter {
-    slots: Slots,
+    slots: GCounter,
 }
 
 impl_crdt!(PnCounter { slots });

@@ -49,13 +49,13 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} reaches too few hubs to evict silent members; run `grapevine cluster forget`"
+          summary: "{{ $labels.instance }} reaches too few hubs to forget silent members; run `grapevine cluster forget`"
       - alert: GrapevineEvicted
         expr: grapevine_evicted == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} was evicted, and exchanges no writes until it has rejoined"
+          summary: "{{ $labels.instance }} was forgotten by its cluster, and exchanges no writes until it has rejoined"
       - alert: GrapevineNotConverging
         expr: grapevine_peer_behind_seconds > 1800
         labels: {severity: warning}

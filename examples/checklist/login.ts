@@ -21,7 +21,14 @@ async function addRoutes({ middlewares }: { middlewares: Connect.Server }) {
   });
   for (const user of USERS) {
     middlewares.use(`/login/${user}`, async (_request, response) => {
-      const claims = { iss: "checklist-login", aud: "grapevine", sub: user, teams: ["depot"] };
+      const email = { email: `${user}@example.org`, email_verified: true };
+      const claims = {
+        iss: "checklist-login",
+        aud: "grapevine",
+        sub: user,
+        teams: ["depot"],
+        ...email,
+      };
       const token = new SignJWT(claims).setProtectedHeader(header).setExpirationTime("1h");
       response.end(await token.sign(privateKey));
     });

@@ -106,7 +106,7 @@ fn info(replica: ReplicaId) -> PeerInfo {
         store: uuid::Uuid::nil(),
         http: String::new(),
         peer: String::new(),
-        metered: false,
+        is_leaf: false,
         is_time_source: false,
         ephemeral: false,
         unix_ms: UNIX_MS,

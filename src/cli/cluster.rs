@@ -27,7 +27,7 @@ const MEMBERS_PERIOD: Duration = Duration::from_millis(100);
 /// The consequence of `cluster voters set --anew`.
 const ANEW_NOTE: &str = "with --anew, all leases end, and their holders lose them";
 
-/// Show the cluster, wait for it, shard it, and invite or remove members
+/// Show the cluster, wait for it, shard it, and invite or forget members
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
     /// Show the state of a node, its members and its warnings
@@ -52,12 +52,13 @@ pub(super) enum Action {
     /// List the invitations and the machines that have used them, or revoke one
     #[command(after_help = "Example:\n  grapevine cluster invitations")]
     Invitations(invitations::Invitations),
-    /// Replace the prefixes that a leaf with a scope only reads
+    /// Replace the prefixes that a leaf with a scope only reads, or add write prefixes
     ///
-    /// At its next sync, the leaf drops the keys that leave its scope, and gets the new ones. Its
-    /// write prefixes cannot change.
+    /// At its next sync, the leaf drops the keys that leave its scope, and gets the new ones. A
+    /// write prefix can never be removed.
     #[command(
-        after_help = "Example:\n  grapevine cluster scope shop7 --read catalog/ --read prices/"
+        after_help = "Examples:\n  grapevine cluster scope shop7 --read catalog/ --read prices/\n  \
+            grapevine cluster scope --all --write 'points/{name}/'"
     )]
     Scope(invitations::Scope),
     /// Show the partitions of each member, the progress of a rebalance, and the nodes to back up
@@ -72,7 +73,7 @@ pub(super) enum Action {
             grapevine cluster rebalance"
     )]
     Rebalance(layout::Rebalance),
-    /// Give the partitions of a lost member to a new node, and remove the lost member
+    /// Give the partitions of a lost member to a new node, and forget the lost member
     ///
     /// Nothing else moves. A new node with the name and the address of the lost one needs no
     /// command.
@@ -84,9 +85,9 @@ pub(super) enum Action {
         /// A key, the id of a contact, or the name of a counter, set or topic
         key: String,
     },
-    /// Remove members that will not come back, so that garbage collection does not wait for them
+    /// Forget members that will not come back, so that garbage collection does not wait for them
     ///
-    /// If several members have the same name, removes those that are not alive. A removed member
+    /// If several members have the same name, forgets those that are not alive. A forgotten member
     /// rejoins if it comes back. To lock out a stolen leaf, add --revoke.
     #[command(after_help = "Examples:\n  grapevine cluster forget ship shop7\n  \
             grapevine cluster forget shop7 --revoke")]
@@ -97,6 +98,20 @@ pub(super) enum Action {
         /// Lock leaves out, alive or not: also revoke their keys, invitations and access tokens
         #[arg(long)]
         revoke: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Close a leaf from a hub: it refuses writes and sends its last ones, and then its key ends
+    ///
+    /// Exit code 1 means that the leaf has not confirmed that. Nothing has ended then.
+    #[command(after_help = "Example:\n  grapevine cluster close shop7")]
+    Close {
+        /// Name of the leaf
+        name: String,
+        /// Time limit for the leaf to send its writes, in seconds
+        #[arg(long = "for", default_value_t = 30, value_name = "SECONDS",
+            value_parser = clap::value_parser!(u64).range(0..=60))]
+        seconds: u64,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -143,7 +158,7 @@ pub(crate) enum VotersAction {
     /// Name one, three or five members as the voters, once for the whole cluster
     ///
     /// To replace a voter that is lost, repeat the command with another member in its place.
-    /// If most voters are lost for good, remove them with `grapevine cluster forget`, and add
+    /// If most voters are lost for good, run `grapevine cluster forget` for them, and add
     /// --anew. A refused command changes nothing, and an interrupted one is safe to repeat.
     #[command(
         after_help = "Examples:\n  grapevine cluster voters set ann bob eve\n  \
@@ -228,6 +243,14 @@ impl Action {
                 revoke: false,
                 confirmation,
             } => forget::run(&members, confirmation, client, output).await?,
+            Self::Close {
+                name,
+                seconds,
+                confirmation,
+            } => {
+                let wait = Duration::from_secs(seconds);
+                forget::close(&name, wait, confirmation, client, output).await?;
+            }
             Self::Leave { seconds } => {
                 // With several nodes it would be unclear which one leaves.
                 let [node] = &client.each_node()?[..] else {

@@ -153,7 +153,7 @@ fn run_command() -> ExitCode {
     let result = runtime.block_on(async {
         match cli.command {
             CliCommand::Serve(serve) => serve.run().await,
-            CliCommand::Init(init) => init.run(),
+            CliCommand::Init(init) => init.run().await,
             CliCommand::Dev(dev) => dev.run().await,
             #[cfg(feature = "contacts")]
             CliCommand::Contacts(contacts) => contacts.run(super::contacts::Action::run).await,

@@ -3,6 +3,7 @@
 mod amount;
 pub(crate) mod batch;
 pub(crate) mod counter;
+mod delete_prefix;
 pub(crate) mod file;
 mod filter;
 pub(crate) mod kv;

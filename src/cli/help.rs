@@ -60,7 +60,6 @@ pub(super) fn with_sections(command: Command) -> Command {
 pub(super) fn with_tip(mut error: clap::Error) -> clap::Error {
     let word = error.get(ContextKind::InvalidSubcommand);
     let word = word.or_else(|| error.get(ContextKind::InvalidArg));
-    let usage = error.get(ContextKind::Usage).map(ToString::to_string);
     let tip = match word.map(ToString::to_string).unwrap_or_default().as_str() {
         "status" | "info" | "nodes" | "peers" => "`grapevine cluster status` shows the nodes",
         "ping" => "`grapevine health` checks which nodes respond",
@@ -73,10 +72,6 @@ pub(super) fn with_tip(mut error: clap::Error) -> clap::Error {
         }
         "--port" | "--listen" | "--bind" | "--host" => {
             "a node listens on `--http HOST:PORT`, and a client finds it with `--node HOST:PORT`"
-        }
-        "--write" if usage.is_some_and(|usage| usage.contains("cluster scope")) => {
-            "the write prefixes of a leaf cannot change; to give it others, invite it again with \
-             a new name"
         }
         word if Secret::is_like(word) => {
             let message = "a secret is in the wrong place; for an invitation, run `grapevine \

@@ -4,7 +4,8 @@ use std::io;
 
 use anyhow::Context as _;
 use clap::Args;
-use grapevine_config::{LinkKind, NodeConfig, SettingValues};
+use grapevine_config::{NodeConfig, SettingValues};
+use grapevine_node::{NodeError, belongs_to_cluster_with_secret};
 use grapevine_secret::{Secret, Secrets, write_private};
 use grapevine_service::access::random_first_token;
 
@@ -18,6 +19,7 @@ use crate::{local_node, serve::flags::SettingFlags, terminal::announce};
 /// It takes the settings of `grapevine serve`, and saves those that you give as flags.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  grapevine init\n  \
+    grapevine init --discover\n  \
     grapevine init --advertise-peer hub1.example:7901")]
 pub(super) struct Init {
     #[command(flatten)]
@@ -26,11 +28,12 @@ pub(super) struct Init {
 
 impl Init {
     /// Runs the command.
-    pub(super) fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
         let layers = local_node::with_setup_as_owner(self.settings.layers()?)?;
         let mut config = layers.node_before_setup()?;
         let setup = config.setup();
         check_is_new(&config)?;
+        check_data(&config).await?;
         config.cluster_secrets = Secrets::new(vec![Secret::random()])?;
         config.validate()?;
         let token = random_first_token()?.to_text();
@@ -44,17 +47,8 @@ impl Init {
     fn summary(&self, config: &NodeConfig) -> String {
         let setup = config.setup();
         let token = config.first_token_file.clone();
-        let (start, sudo) = if local_node::is_service(&setup) {
-            ("systemctl restart grapevine", "sudo ")
-        } else {
-            ("grapevine serve", "")
-        };
-        let export = self.settings.location_variables().join(" ");
-        let export = if export.is_empty() {
-            export
-        } else {
-            format!("export {export}\n  ")
-        };
+        let start = self.settings.start_commands(&setup);
+        let sudo = local_node::sudo(&setup);
         format!(
             "{} is now the first hub of a new cluster.\n\n  \
              settings        {}\n  \
@@ -63,7 +57,7 @@ impl Init {
              data            {}\n\n\
              Keep a copy of the secret on another machine: backups need it.\n\n\
              Start the hub. While it runs, invite each other machine:\n\n  \
-             {export}{sudo}{start}\n  \
+             {start}\n  \
              {sudo}grapevine cluster invite --hub NAME\n  \
              {sudo}grapevine cluster invite --leaf NAME",
             config.name,
@@ -82,7 +76,7 @@ fn check_is_new(config: &NodeConfig) -> anyhow::Result<()> {
         "already has a cluster secret in its environment".to_owned()
     } else if config.join.is_some() || config.join_file.is_some() {
         "has an invitation".to_owned()
-    } else if config.link == LinkKind::Metered {
+    } else if config.is_leaf() {
         "is already a leaf".to_owned()
     } else {
         return Ok(());
@@ -90,11 +84,28 @@ fn check_is_new(config: &NodeConfig) -> anyhow::Result<()> {
     anyhow::bail!("this node {reason}, so nothing was changed; start it with `grapevine serve`")
 }
 
+async fn check_data(config: &NodeConfig) -> anyhow::Result<()> {
+    let has_cluster = match belongs_to_cluster_with_secret(config).await {
+        // A package starts its node before `init`. That node would not run if it lacked its secret.
+        Err(NodeError::DataInUse(_)) => false,
+        result => result?,
+    };
+    anyhow::ensure!(
+        !has_cluster,
+        "{} belongs to a cluster that has a secret, so nothing was changed; copy that secret to \
+         {}, or choose another --data for a new cluster",
+        config.data.display(),
+        config.setup().cluster_secret().display()
+    );
+    Ok(())
+}
+
 /// The secret is the last file, so that the command can be repeated after a crash.
 fn save(config: &NodeConfig, mut settings: SettingValues, token: &str) -> io::Result<()> {
     let setup = config.setup();
     settings.insert("name", config.name.as_str().into());
     setup.save_hub_settings(settings)?;
+    write_private(&setup.first_start(), b"")?;
     if config.first_token_file.is_none() {
         write_private(&setup.first_token(), format!("{token}\n").as_bytes())?;
     }

@@ -1,4 +1,4 @@
-//! Lets commands find the node that `init` or a join has set up on this machine, and its token.
+//! Lets commands find the node that `init`, `restore` or a join has set up on this machine, and its token.
 //!
 //! Invariant: that token goes only to the address of that node.
 
@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::Context as _;
 use grapevine_client::ClientOptions;
-use grapevine_config::{Layers, LinkKind, NodeConfig, SetupDir};
+use grapevine_config::{Layers, NodeConfig, SetupDir};
 use grapevine_platform::{create_private_directory, open_no_follow};
 use grapevine_secret::write_private;
 
@@ -21,24 +21,17 @@ const MAX_FILE_BYTES: u64 = 32 * 1_024;
 /// The variables that decide which setup directory a command uses.
 const VARIABLES: [&str; 3] = ["GRAPEVINE_CONFIG", "GRAPEVINE_DATA", "GRAPEVINE_SETUP_DIR"];
 
-/// Returns the settings that locate the node of this machine, or the node on `data`.
-fn layers(data: Option<&Path>) -> Option<Layers> {
+/// Returns the settings that locate the node of this machine.
+pub(crate) fn layers() -> Option<Layers> {
     let variables = env::vars_os().filter(|(name, _)| VARIABLES.iter().any(|known| name == known));
-    let data = data.map(|data| ("GRAPEVINE_DATA".into(), data.into()));
-    Layers::read(None, variables.chain(data)).ok()
+    Layers::read(None, variables).ok()
 }
 
-/// Returns the settings of the node that [`layers`] locates.
-pub(crate) fn config(data: Option<&Path>) -> Option<NodeConfig> {
-    layers(data)?.with_setup().ok()?.node_before_setup().ok()
-}
-
-/// Returns the file with the cluster secret of the node that [`layers`] locates.
+/// Returns the file with the cluster secret of the node that `layers` locate.
 ///
 /// It ignores the settings file of the setup directory. The node's user can write that file, and could
 /// make `sudo` read the secret of another cluster.
-pub(crate) fn secret_file(data: Option<&Path>) -> Option<PathBuf> {
-    let mut layers = layers(data)?;
+pub(crate) fn secret_file(mut layers: Layers) -> Option<PathBuf> {
     let in_setup = layers.find_setup().ok()??.cluster_secret();
     let configured = layers.path("cluster_secret_file").map(Path::to_owned);
     configured.or_else(|| in_setup.exists().then_some(in_setup))
@@ -46,7 +39,8 @@ pub(crate) fn secret_file(data: Option<&Path>) -> Option<PathBuf> {
 
 /// Reads the files of the node, because a leaf may have no access token.
 pub(crate) fn is_leaf() -> bool {
-    config(None).is_some_and(|config| config.link == LinkKind::Metered)
+    let config = || layers()?.with_setup().ok()?.node_before_setup().ok();
+    config().is_some_and(|config| config.is_leaf())
 }
 
 /// Follows no link. With one, the user of the node could make `sudo` send it a file of root.
@@ -56,7 +50,7 @@ fn read_setup_file(path: &Path) -> io::Result<String> {
 
 /// Returns the setup directory, and the URL of its node.
 fn find() -> Option<(SetupDir, String)> {
-    let setup = layers(None)?.find_setup().ok()??;
+    let setup = layers()?.find_setup().ok()??;
     let url = read_setup_file(&setup.url()).ok()?;
     Some((setup, url.trim().to_owned()))
 }
@@ -84,9 +78,18 @@ fn token_file(options: &ClientOptions) -> Option<PathBuf> {
     {
         return None;
     }
+    saved_token_file(&setup)
+}
+
+fn saved_token_file(setup: &SetupDir) -> Option<PathBuf> {
     [setup.token(), setup.first_token()]
         .into_iter()
         .find(|path| path.exists())
+}
+
+/// Returns the token that commands send to the node with this setup directory.
+pub(crate) fn saved_token(setup: &SetupDir) -> Option<String> {
+    read_setup_file(&saved_token_file(setup)?).ok()
 }
 
 /// Records that the node listens on `http`, if it was set up by `init` or a join.
@@ -107,6 +110,11 @@ pub(crate) fn save_url(config: &NodeConfig, http: SocketAddr) {
     {
         tracing::warn!(%error, "cannot write {}, so commands may need --node", path.display());
     }
+}
+
+/// Returns the text before each command for the node with this setup directory.
+pub(crate) fn sudo(setup: &SetupDir) -> &'static str {
+    if is_service(setup) { "sudo " } else { "" }
 }
 
 /// Returns true for the setup directory of the systemd service.

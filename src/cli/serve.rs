@@ -147,7 +147,7 @@ fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
     if !config.peer.ip().is_loopback() && config.accepts_any_peer() {
         tracing::warn!(
             peer = %config.peer,
-            "--insecure: anyone who can reach this address can read and write everything; use a cluster secret to stop this (`grapevine secret new`)"
+            "--insecure: anyone who can reach this address can read and write everything; give it the secret of its cluster to stop this"
         );
     }
     Ok(())

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
     sync::{
         Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -10,7 +9,8 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Eviction, Gossip, GossipPeer, Member, MemberList, MemberListError, MemberListSnapshot,
+    Eviction, FoundHubs, Gossip, GossipPeer, Member, MemberList, MemberListError,
+    MemberListSnapshot,
     driver::{Driver, Hub},
 };
 use grapevine_config::NodeConfig;
@@ -44,6 +44,8 @@ pub(super) struct NodeContext {
     pub(super) gossip: Gossip,
     /// They begin as those of `config`, and can change while the node runs.
     pub(super) seeds: watch::Sender<Vec<String>>,
+    /// The hubs that discovery has found. They are dialled like seeds, but found no cluster.
+    pub(super) found_hubs: watch::Sender<FoundHubs>,
     /// The result of the last round of `membership`.
     pub(super) known: watch::Sender<Arc<KnownMembers>>,
     pub(super) eviction_status: watch::Sender<EvictionStatus>,
@@ -68,6 +70,12 @@ impl NodeContext {
 
     pub(super) fn has_met_cluster(&self) -> bool {
         self.store.snapshot().state().has_met_cluster()
+    }
+
+    /// Returns true if the node waits for other nodes: it has seeds, or uses discovery and has not
+    /// met its cluster.
+    pub(super) fn expects_peers(&self) -> bool {
+        !self.seeds.borrow().is_empty() || (self.config.discover && !self.has_met_cluster())
     }
 
     /// Runs `task` until it ends or the node stops.
@@ -106,16 +114,16 @@ pub(super) struct KnownMembers {
 }
 
 impl KnownMembers {
-    /// Returns the addresses that only metered members have. Gossip may remember an earlier one,
-    /// from the time before a member became metered.
-    pub(super) fn metered_addresses(&self) -> BTreeSet<String> {
+    /// Returns the addresses that only leaves have. Gossip may remember an earlier one,
+    /// from the time before a member became a leaf.
+    pub(super) fn leaf_addresses(&self) -> BTreeSet<String> {
         let mut addresses = BTreeSet::new();
-        for member in self.member_list.values().filter(|member| member.metered) {
+        for member in self.member_list.values().filter(|member| member.is_leaf) {
             let earlier = self.gossip.iter().filter(|peer| peer.name == member.name);
             addresses.extend(earlier.map(|peer| peer.peer.clone()));
             addresses.insert(member.peer.clone());
         }
-        for member in self.member_list.values().filter(|member| !member.metered) {
+        for member in self.member_list.values().filter(|member| !member.is_leaf) {
             addresses.remove(&member.peer);
         }
         addresses
@@ -140,23 +148,15 @@ impl KnownMembers {
         let listed = self
             .member_list
             .iter()
-            .filter(|(_, member)| !member.metered);
+            .filter(|(_, member)| !member.is_leaf);
         let listed =
             listed.map(|(replica, member)| (*replica, hub(&member.peer, Some(member.store_id))));
         unlisted.chain(listed).collect()
     }
 
-    /// Returns true if both have the same name, and the other members dial them at the same
-    /// address. Then only one of them can exist. Nodes that nobody dials can share both by mistake.
+    /// See [`Member::is_dialled_as`].
     pub(super) fn has_same_address(&self, ours: &Member, member: &Member) -> bool {
-        let is_loopback = |member: &Member| {
-            let addr = member.peer.parse::<SocketAddr>();
-            addr.is_ok_and(|addr| addr.ip().is_loopback())
-        };
-        let is_alike = member.name == ours.name && member.peer == ours.peer;
-        let is_dialled = !ours.metered && !member.metered && !ours.peer.is_empty();
-        let mut hubs = self.member_list.values().filter(|member| !member.metered);
-        is_alike && is_dialled && (!is_loopback(ours) || hubs.all(is_loopback))
+        member.is_dialled_as(&ours.name, &ours.peer, self.member_list.values()) && !ours.is_leaf
     }
 
     /// Returns true if the node with the entry `ours` replaces `member`: that had the same name and

@@ -21,6 +21,12 @@ pub enum NodeError {
     /// The invitation cannot be used, for this reason.
     #[error("cannot join: {0}")]
     Join(String),
+    /// An admin has closed this leaf, and it has not joined again.
+    #[error(
+        "an admin has closed this leaf, so no hub would take its writes; to open it again, start it \
+         with --join and a new invitation"
+    )]
+    Closed,
     /// Another process uses an address.
     #[error(
         "the address {address} for {what} is in use; stop the process that uses it, or choose another address with the setting `{what}`"
@@ -62,18 +68,25 @@ pub enum NodeError {
          `--cluster-secret-file secret` (`--insecure` starts without)"
     )]
     PeersUnguarded,
+    /// The store belongs to a cluster with a secret, but the node lacks it.
+    #[error(
+        "this store belongs to a cluster with a secret, but the node has none; start it with \
+         `--cluster-secret-file FILE`. Take the file from another hub, or from where you keep it \
+         for backups: the cluster would refuse any other secret"
+    )]
+    SecretMissing,
     /// The node made access tokens while it was standalone, and would bring them into a cluster.
     #[error(
         "this node made access tokens before it had seeds, and they would become valid in the \
-         cluster that it joins; start it with an empty data directory. To keep its data, first \
-         start it without seeds and run `grapevine dump`. If it is the first hub of a new \
+         cluster that it joins; keep this directory, and start it with another `--data`. To bring \
+         its data along, first start it without seeds and run `grapevine dump`. If it is the first hub of a new \
          cluster, start it once with `--new-cluster`"
     )]
     StandaloneTokens,
     /// The store belongs to a leaf with a scope, but its credential is gone.
     #[error(
         "this store belongs to a leaf with a scope, and has only a part of the data, so it cannot \
-         become another node; start that leaf with a new invitation, or take an empty directory"
+         become another node; start that leaf with a new invitation, or choose another `--data`"
     )]
     ScopedStore,
     /// The node has partitions of a layout, and has lost these features, which other members have.

@@ -30,6 +30,8 @@ mod workers;
 pub use error::NodeError;
 pub use features::{BUILT_FEATURES, store_hooks};
 pub use grapevine_store::runtime_builder;
+pub use membership::advertiser::{AdvertisedAddresses, advertised_addresses};
+pub use startup::existing_data::belongs_to_cluster_with_secret;
 pub use startup::join::join;
 pub use startup::running::NodeCore;
 pub use startup::servers::Node;

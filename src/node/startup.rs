@@ -6,7 +6,8 @@
 
 mod addresses;
 pub(crate) mod catching_up;
-mod existing_data;
+mod closed;
+pub(crate) mod existing_data;
 pub(crate) mod join;
 mod peering;
 pub(crate) mod running;

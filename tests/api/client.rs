@@ -226,6 +226,7 @@ async fn problems_have_a_kind_and_conditions_are_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_list_of_several_pages_is_read_completely() {
     let node = TestCluster::new().start("one", &[]).secret().await;
     let client = client(&[url(&node)]);

@@ -257,6 +257,7 @@ async fn browser(server: &TestNode) -> Response {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
     const MAX_LISTENERS: usize = 4;
     let server = TestNode::start_api()
@@ -298,6 +299,7 @@ async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_listener_that_reads_too_slowly_does_not_hold_up_the_others() {
     let server = TestNode::start_api().await;
     let mut quick = stream(&server, "/v1/topics/news/stream", None).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use grapevine_crdt::raw::{Entity, Fence};
-use grapevine_model::{Collection, EntityId, kv};
+use grapevine_model::{Collection, EntityId, Mutation, kv};
 use grapevine_store::WriteMode;
 use serde_json::{Value, json};
 
@@ -291,10 +291,11 @@ async fn write_directly(server: &TestNode, id: EntityId, fence: Option<Fence>) {
     let written = server
         .store_of(&id)
         .write_batch(WriteMode::Queued, move |batch| {
-            batch.write_under(fence.as_ref(), &id, |edit| {
+            batch.write(&id, |edit| {
                 let value = kv::encode("text/plain", b"x", None)?;
                 Ok::<_, kv::InvalidValue>((
-                    kv::put(&Entity::default(), value, edit.dot, edit.time),
+                    Mutation::from(kv::put(&Entity::default(), value, edit.dot, edit.time))
+                        .under(fence),
                     (),
                 ))
             })

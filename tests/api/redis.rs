@@ -301,6 +301,7 @@ async fn of_several_types_under_one_key_the_latest_stands() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_command_that_fails_changes_nothing() {
     let world = world().await;
     let mut client = connect(&world).await;

@@ -327,8 +327,14 @@ fn every_setting_can_be_given_as_flag_variable_and_in_the_file() {
         let others = needed.iter().filter(|(of, _)| of.key() != setting.key());
         let value = (setting, good_value(setting, secret));
         let mut given: Vec<_> = others.cloned().chain([value]).collect();
-        if matches!(setting.key(), "websocket_peers" | "require_token") {
+        if matches!(
+            setting.key(),
+            "websocket_peers" | "require_token" | "discover"
+        ) {
             given.push((self::setting("cluster_secret_file"), secret.to_owned()));
+        }
+        if setting.key() == "jwt_share_claims" {
+            given.push((self::setting("jwt_share"), "needed/*/".to_owned()));
         }
         let lines = given.iter().map(|(setting, value)| {
             let is_bare = limits(setting).is_some() || setting.allowed() == "true or false";
@@ -509,11 +515,13 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         return max.to_string();
     }
     let value = match setting.key() {
+        "jwt_share" => "needed/*/",
         "http" | "peer" | "redis" | "advertise_http" | "advertise_peer" => "[::1]:0",
         "join" => return invitation().reveal().to_string(),
         "seeds" => "db.example:7901",
         "cluster_secret_file" => secret,
         "ephemeral"
+        | "discover"
         | "insecure"
         | "require_token"
         | "new_cluster"
@@ -545,6 +553,7 @@ fn invitation() -> Invitation {
         hub_key: KeyPair::random().public(),
         secret: InvitationSecret::random(),
         write_prefixes: None,
+        discover: false,
     }
 }
 

@@ -8,6 +8,7 @@ use crate::support::{
     nodes::{TestCluster, url},
     program::{json_of, run_on, text_of},
     responses::{expect, send},
+    wait::next_millisecond,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,6 +28,7 @@ async fn the_words_in_the_list_of_conflicts_are_enough_to_resolve_them() {
     ] {
         let edit = json!({"id": Uuid::now_v7(), "at": 1, "collection": "contacts", "key": "id-7",
             "op": "patch", "patch": patch, "version": version});
+        next_millisecond().await;
         let body = json!({"now": 1, "edits": [edit]});
         expect(
             send(http.post(format!("{node}/v1/merge")).json(&body)).await,

@@ -253,6 +253,7 @@ async fn an_exported_address_book_can_be_imported_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn an_export_ends_silently_when_its_reader_closes_the_pipe() {
     let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);

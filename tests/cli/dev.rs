@@ -223,6 +223,7 @@ fn ports_above_65535_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn dev_with_a_replication_factor_is_sharded() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let flags = ["--nodes", "2", "--replication-factor", "1"];

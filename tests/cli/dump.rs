@@ -114,6 +114,7 @@ async fn fill(node: &NodeClient) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let home = NodeProcess::start(Start::new("home", directory.path(), &[]));
@@ -192,6 +193,7 @@ fn counters_and_topics_of_an_older_dump_keep_their_names() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_recorded_dumps_of_releases_are_loaded() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
     let old = ["0.3.0", "0.4.0"].map(|version| data.join(format!("old_versions/{version}/dump")));
@@ -248,6 +250,7 @@ async fn cards(node: &NodeClient) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_dump_keeps_photos_and_all_properties_of_cards() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes =

@@ -13,7 +13,6 @@ fn the_words_of_other_programs_get_a_tip() {
         ("ping", "grapevine health"),
         ("start", "grapevine serve"),
         ("serve --join ann", "--seed"),
-        ("cluster scope shop7 --write a/", "cannot change"),
         ("kv put a 1 --write all", "--write-concern"),
         ("", "Run nodes:\n  serve"),
     ] {

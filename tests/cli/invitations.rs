@@ -26,6 +26,7 @@ fn assert_fails(output: &Output, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn one_command_locks_out_a_leaf_in_any_state() {
     let site = TestCluster::new();
     let hub = site.start("hub", &[]).secret().founder().await;

@@ -268,6 +268,7 @@ async fn copies_of_a_disk_image_wait_for_their_hub_and_get_their_own_names() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_leaf_keeps_its_writes_with_a_new_invitation_and_its_key_with_a_bad_one() {
     let hub = Machine::first_hub().await;
     let first = hub.stdout("cluster invite --leaf shop7");

@@ -1,9 +1,16 @@
-//! `map import` and `map export`.
+//! `map import`, `map export` and `map delete --prefix`.
+
+mod export;
+mod import;
+mod round_trip;
+
+use std::{collections::BTreeMap, process::Output};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::support::{
+    client::http_client,
     process::{NodeProcess, Start},
     program::{error_message, json_of, run_on, run_with_input, stdout_of, text, text_of},
 };
@@ -22,6 +29,65 @@ fn records(url: &str, prefix: &str) -> Vec<Value> {
         .collect()
 }
 
+/// Returns the fields of each map under `prefix`, by the rest of its key.
+fn records_by_id(url: &str, prefix: &str) -> BTreeMap<String, Value> {
+    let maps = json_of(url, &["map", "list", prefix]).into_iter();
+    maps.map(|mut map| {
+        let id = map["key"].as_str().expect("a key is a text")[prefix.len()..].to_owned();
+        (id, map["fields"].take())
+    })
+    .collect()
+}
+
+fn import(url: &str, flags: &[&str], file: &str) -> Output {
+    run_with_input(
+        url,
+        &[&["map", "import", "-"], flags].concat(),
+        file.as_bytes(),
+    )
+}
+
+/// Stores records without `map import`, which is under test.
+fn store(url: &str, prefix: &str, records: &BTreeMap<String, Value>) {
+    let writes: Vec<_> = records
+        .iter()
+        .map(|(id, fields)| {
+            let key = format!("{prefix}{id}");
+            json!({"collection": "maps", "op": "put", "key": key, "fields": fields})
+        })
+        .collect();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let results: Value = runtime.block_on(async {
+        let request = http_client().post(format!("{url}/v1/batch"));
+        let response = request.json(&json!({ "writes": writes })).send().await;
+        let body = response.expect("the node responds").json().await;
+        body.expect("the response is JSON")
+    });
+    let results = results["results"]
+        .as_array()
+        .expect("the batch is accepted");
+    assert!(
+        results.iter().all(|result| result["problem"].is_null()),
+        "{results:?}"
+    );
+}
+
+#[test]
+fn a_prefix_is_deleted_only_after_a_count_and_a_confirmation() {
+    let (node, _directory) = start();
+    let url = node.url();
+    stdout_of(&import(&url, &[], "_id,n\na/1,1\na/2,2\nab,3\n"));
+    let empty = run_on(&url, &["map", "delete", "--prefix=", "--yes"]);
+    assert_eq!(empty.status.code(), Some(2));
+    let question = error_message(&run_on(&url, &["map", "delete", "--prefix=a/"]));
+    for part in ["2 maps", "grapevine recover", "--yes"] {
+        assert!(question.contains(part), "{question}");
+    }
+    assert_eq!(records(&url, "").len(), 3);
+    text_of(&url, &["map", "delete", "--prefix=a/", "--yes"]);
+    assert_eq!(records(&url, ""), [json!({"n": 3})]);
+}
+
 #[test]
 fn a_table_keeps_its_postcodes_and_returns_through_each_format() {
     let (node, directory) = start();
@@ -32,11 +98,18 @@ fn a_table_keeps_its_postcodes_and_returns_through_each_format() {
         json!({"id": 2, "zip": "01067", "area": 40}),
     ];
     for _ in 0..2 {
-        let import = ["map", "import", "-", "--prefix=shops/", "--key=id"];
+        let import = [
+            "map",
+            "import",
+            "-",
+            "--prefix=shops/",
+            "--key=id",
+            "--delimiter=;",
+        ];
         stdout_of(&run_with_input(&url, &import, table.as_bytes()));
         assert_eq!(records(&url, "shops/"), expected);
     }
-    for format in ["csv", "json", "jsonl"] {
+    for format in ["csv", "tsv", "json", "jsonl"] {
         let file = directory.path().join(format!("shops.{format}"));
         let prefix = format!("{format}/");
         text_of(&url, &["map", "export", text(&file), "--prefix=shops/"]);
@@ -58,11 +131,10 @@ fn a_table_keeps_its_postcodes_and_returns_through_each_format() {
     }
     let codes = records(&url, "codes/");
     assert!(codes.len() == 2 && codes.contains(&json!({"code": "12E3"})));
-    let hiding = run_on(&url, &["map", "export", "--prefix=shops/", "--key=zip"]);
-    assert!(error_message(&hiding).contains("is not its key"));
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn equal_records_without_a_key_all_arrive_unchanged_and_once() {
     let (node, _directory) = start();
     let record = json!({"due": null, "odd": {"$replace": 1}});

@@ -34,7 +34,7 @@ fn the_list_of_settings_is_current() {
 )]
 fn the_list_of_commands_is_current() {
     let introduction = "The options of a command also apply to its subcommands. \
-        `serve` and `dev` also take [settings](settings.md).";
+        `serve`, `dev` and `restore` also take [settings](settings.md).";
     let mut lines = vec![introduction.to_owned()];
     let mut stack = vec![("grapevine".to_owned(), grapevine_cli::command())];
     while let Some((path, command)) = stack.pop() {
@@ -46,11 +46,14 @@ fn the_list_of_commands_is_current() {
         stack.extend(children.collect::<Vec<_>>().into_iter().rev());
         let level = "#".repeat(path.split(' ').count().max(2));
         let about = command.get_long_about().or(command.get_about()).cloned();
-        let has_settings = ["grapevine serve", "grapevine dev"].contains(&path.as_str());
+        let has_settings = ["serve", "dev", "restore"].map(|name| format!("grapevine {name}"));
+        let has_settings = has_settings.contains(&path);
         let command = command.bin_name(&path).about(about.unwrap_or_default());
         let mut command = command.disable_help_flag(true).mut_args(|arg| {
-            let is_setting =
-                has_settings && SETTINGS.iter().any(|setting| arg.get_id() == setting.key());
+            // Settings have a heading, unlike the flag `--insecure` of `restore`.
+            let is_setting = has_settings
+                && arg.get_help_heading().is_some()
+                && SETTINGS.iter().any(|setting| arg.get_id() == setting.key());
             let is_hidden = is_setting || arg.is_hide_set();
             let has_value = arg.get_action().takes_values();
             arg.hide(is_hidden).hide_env_values(has_value)

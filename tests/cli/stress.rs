@@ -17,6 +17,7 @@ fn client(node: &str) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn stress_finds_all_acknowledged_writes_on_every_node_and_removes_them() {
     let site = TestCluster::new();
     let first = site.start("first", &[]).secret().await;
@@ -72,6 +73,7 @@ async fn stress_finds_all_acknowledged_writes_on_every_node_and_removes_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn stress_reports_a_counter_that_was_reset_during_the_run() {
     let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);

@@ -247,6 +247,7 @@ impl Sample {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn generated_json_and_bytes_come_back_through_every_way_in_and_out() -> Result<()> {
     let site = TestCluster::new();
     let samples = samples();

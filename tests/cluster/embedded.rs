@@ -179,6 +179,26 @@ async fn a_node_is_synced_only_when_another_has_its_writes() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_wait_ends_when_the_nodes_agree_and_its_error_names_an_absent_member() -> Result<()> {
+    let site = TestCluster::new();
+    let office = builder(&site, "office").start().await?;
+    office.counters().increment("visits", 2).await?;
+    let kiosk = builder(&site, "kiosk").seed(office.peer_addr());
+    let kiosk = kiosk.start().await?;
+    kiosk.counters().increment("visits", 1).await?;
+    kiosk.cluster().wait(DEADLINE).await?;
+    assert_eq!([visits(&office).await?, visits(&kiosk).await?], [3, 3]);
+
+    drop(kiosk);
+    office.counters().increment("visits", 1).await?;
+    let result = office.cluster().wait(Duration::from_secs(1)).await;
+    let error = result.expect_err("the kiosk lacks a count");
+    assert!(error.to_string().contains("kiosk"), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_program_can_wait_for_its_first_download() -> Result<()> {
     let site = TestCluster::new();
     let office = builder(&site, "office").start().await?;

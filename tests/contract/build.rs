@@ -1,5 +1,5 @@
 //! The tests use the same features of each dependency as the program. So they test what users run,
-//! and `cargo test --profile dev` compiles nothing again that `cargo build` has compiled.
+//! and `cargo test` compiles nothing again that `cargo build` has compiled.
 
 use std::{collections::BTreeSet, process::Command};
 

@@ -181,7 +181,7 @@ async fn write_the_seeds() {
         store: uuid::Uuid::nil(),
         http: "127.0.0.1:7000".to_owned(),
         peer: "127.0.0.1:7001".to_owned(),
-        metered: false,
+        is_leaf: false,
         is_time_source: false,
         ephemeral: false,
         unix_ms: TIME.unix_ms(),
@@ -207,7 +207,7 @@ async fn write_the_seeds() {
         delta: CompactDelta {
             entities: entities.clone(),
             vector: CompactVector::whole(&vector),
-            stamp: 1,
+            change_count: 1,
             next: None,
             frontier: Some(CompactFrontier {
                 vector: CompactVector::default(),

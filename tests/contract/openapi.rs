@@ -238,6 +238,7 @@ async fn joined(client: &Client, at: &TestNode, site: &TestCluster) -> TestNode 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn every_example_in_the_api_description_works() {
     // One of the examples changes the log level.
     logging::start(&LogConfig::default(), "error");

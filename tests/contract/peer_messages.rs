@@ -81,7 +81,7 @@ fn messages() -> Vec<Message> {
         store,
         http: "h".to_owned(),
         peer: "p".to_owned(),
-        metered: true,
+        is_leaf: true,
         is_time_source: false,
         ephemeral: false,
         unix_ms: 14,
@@ -90,7 +90,7 @@ fn messages() -> Vec<Message> {
     let delta = CompactDelta {
         entities: entities.clone(),
         vector: vector.clone(),
-        stamp: 15,
+        change_count: 15,
         next: Some(Cursor::Records(Some(dot))),
         frontier: Some(frontier.clone()),
     };
@@ -206,7 +206,7 @@ fn messages() -> Vec<Message> {
         Message::Gossip {
             message: "g".into(),
         },
-        Message::CallHello(info, EndpointId::Replicas),
+        Message::CallHello(info.clone(), EndpointId::Replicas),
         Message::Call {
             message: "c".into(),
         },
@@ -247,6 +247,7 @@ fn messages() -> Vec<Message> {
             digest: 2,
             unclaimed_hash: Some(3),
         }),
+        Message::ScopeHello(info, vec!["p/".to_owned()]),
     ]
 }
 

@@ -312,6 +312,7 @@ fn kill_compaction(data: &Path, changes: usize) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_kill_during_the_conversion_of_a_directory_loses_nothing() {
     for changes in (0..).map(|power| 3_usize.pow(power)) {
         let mut was_killed = false;
@@ -367,6 +368,7 @@ async fn the_scoped_leaf_of_every_release_sends_its_write_and_gets_only_its_scop
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_sharded_cluster_of_every_release_starts_and_delivers_its_hint() {
     for fixture in Fixture::all("sharded") {
         fixture.unpack("home");

@@ -151,6 +151,7 @@ async fn lose_a_holder_and_the_leader() -> (Duration, Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_long_wait_for_a_lease_succeeds_through_every_node() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes = voting(directory.path()).await;
@@ -236,6 +237,7 @@ async fn without_a_majority_only_leases_stop_and_the_response_names_who_is_missi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn two_ensembles_of_voters_never_begin_not_even_on_a_copy_of_a_node() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &NAMES).await;
@@ -345,6 +347,7 @@ async fn a_voter_whose_log_went_back_stops_voting_until_it_is_named_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn status_and_metrics_show_that_two_of_three_voters_got_new_disks() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = voting(directory.path()).await;

@@ -159,6 +159,7 @@ fn a_lease_that_is_lost_just_before_the_command_ends_has_the_same_exit_code() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "needs the program `script`: use .ci/run")]
 fn a_command_can_read_from_a_terminal_and_its_workers_end_with_lock() {
     let bench = Bench::start();
     let script = format!("read line; echo $line > read; (timeout 600 {WORKER}); echo done");
@@ -194,13 +195,9 @@ fn a_command_gets_a_greater_token_each_time_and_a_session() {
 }
 
 #[test]
+#[cfg_attr(not(root_tests), ignore = "needs a namespace: run .ci/run as root")]
 fn a_command_runs_in_a_pid_namespace_whose_process_group_is_outside() {
     let unshare = "unshare --map-root-user --pid --fork --mount-proc";
-    let probe = run(Command::new("sh").args(["-c", &format!("{unshare} true")]));
-    if !probe.status.success() {
-        eprintln!("SKIPPED: this machine allows no PID namespaces (unshare)");
-        return;
-    }
     let bench = Bench::start();
     let isolated = grapevine_behind(&format!("set -- {unshare} \"$@\""));
     let lock = run(&mut bench.prepare(isolated, "60", "exit 7"));

@@ -66,10 +66,7 @@ async fn the_port_of_a_node() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes and network namespaces: see .ci/nightly nemesis"]
 async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_end() {
-    let Some(isolation) = Isolation::find() else {
-        eprintln!("SKIPPED: this machine allows no network namespaces (unshare, nsenter, ip)");
-        return;
-    };
+    let isolation = Isolation::find();
     let seed = setting("NEMESIS_SEED").unwrap_or_else(rand::random);
     let length = Duration::from_secs(setting("NEMESIS_SECONDS").unwrap_or(60));
     let clients: usize = setting("NEMESIS_CLIENTS").unwrap_or(8);

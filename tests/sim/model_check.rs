@@ -91,6 +91,7 @@ fn a_pull_claims_only_what_it_received() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn garbage_collection_changes_nothing_that_is_shown() {
     assert_holds(collecting(), &SEEN);
 }

@@ -41,51 +41,55 @@ fn run(seed: u64) -> Result<u64, String> {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_rejoin_does_not_clear_the_winner_of_a_register() {
     assert_eq!(run(27).err(), None);
 }
 
 #[test]
-#[ignore = "this seed takes long: .ci/run runs it"]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn an_offline_addition_to_a_set_is_later_than_all_that_its_client_had_read() {
     assert_eq!(run(45).err(), None);
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn an_offline_client_replaces_both_copies_of_its_repeated_edit() {
     assert_eq!(run(148).err(), None);
 }
 
 #[test]
-#[ignore = "this seed takes long: .ci/run runs it"]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn an_offline_edit_is_later_than_both_copies_of_an_edit_that_its_client_had_read() {
     assert_eq!(run(335).err(), None);
 }
 
 #[test]
-#[ignore = "this seed takes long: .ci/run runs it"]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn an_offline_edit_is_later_than_a_copy_that_its_causal_context_cannot_cover() {
     assert_eq!(run(206).err(), None);
 }
 
 #[test]
-#[ignore = "this seed takes long: .ci/run runs it"]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_position_from_a_node_that_was_catching_up_stays_valid() {
     assert_eq!(run_with_clean_stops(420).err(), None);
 }
 
 #[test]
-#[ignore = "this seed takes long: .ci/run runs it"]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn distant_hubs_accept_the_reports_of_a_node_that_restarts_with_an_earlier_clock() {
     assert_eq!(run_with_clean_stops(523).err(), None);
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_client_begins_again_after_the_checkpoint_of_its_position_is_pruned() {
     assert_eq!(run(118).err(), None);
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_page_from_before_a_reconnect_is_not_taken_for_a_preview() {
     assert_eq!(run_with_files(32).err(), None);
 }
@@ -232,11 +236,13 @@ fn all_nodes_end_with_exactly_the_durable_writes() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn nodes_that_keep_their_replica_ids_end_with_exactly_the_durable_writes() {
     assert_seeds_pass(run_with_clean_stops, "nodes_that_keep");
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn nodes_with_files_end_with_exactly_the_durable_writes() {
     assert_seeds_pass(run_with_files, "nodes_with_files");
 }

@@ -179,7 +179,7 @@ impl World {
         Engine::new(EngineConfig {
             last_report_serial: resumed.map_or(0, |node| node.engine.last_report_serial()),
             store: store_id(store),
-            metered: self.is_leaf(number),
+            is_leaf: self.is_leaf(number),
             leaf: self.leaf_id(number),
             is_scoped: self.settings.scoped_leaves.contains(&number),
             ..self.settings.engine.clone()

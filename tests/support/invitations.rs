@@ -54,6 +54,7 @@ pub async fn invite_with(hub: &TestNode, change: impl FnOnce(&mut InvitationTerm
         hub_key,
         secret,
         write_prefixes: entry.terms.scope.map(|scope| scope.write),
+        discover: false,
     }
 }
 

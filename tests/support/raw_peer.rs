@@ -60,7 +60,7 @@ impl RawPeer {
             // No server listens at this address.
             http: "127.0.0.1:1".to_owned(),
             peer: "127.0.0.1:1".to_owned(),
-            metered: leaf_id.is_some(),
+            is_leaf: leaf_id.is_some(),
             ..theirs
         }));
         raw_peer

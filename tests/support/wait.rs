@@ -5,7 +5,7 @@ use std::{
     future::Future,
     future::poll_fn,
     task::Poll,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 /// The time after which a test gives up. It is far above what a busy machine needs.
@@ -47,6 +47,16 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(
         async { found.await.ok_or("nothing") }
     })
     .await
+}
+
+/// Waits until the system clock shows a later millisecond. Of two concurrent offline edits in one
+/// millisecond, a hash of their ids decides which is later.
+pub async fn next_millisecond() {
+    let start = SystemTime::now();
+    eventually("the next millisecond", async || {
+        start.elapsed().ok().filter(|age| age.as_millis() > 0)
+    })
+    .await;
 }
 
 /// Drops `future` when it wakes up from its wait number `point`, or at once if that is 0. Returns

@@ -62,6 +62,20 @@ def start_node(program, tmp_path):
 
 
 @pytest.fixture
+def mount_disk(tmp_path):
+    """A function that mounts a disk of so many MiB, and returns its path. It needs root."""
+    disk = tmp_path / "disk"
+
+    def mount(size_mib):
+        disk.mkdir()
+        run("mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "tmpfs", disk)
+        return disk
+
+    yield mount
+    run("umount", "--lazy", disk, check=False)
+
+
+@pytest.fixture
 def node(start_node):
     """A single node that needs no access token."""
     return start_node("one")

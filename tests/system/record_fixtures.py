@@ -4,8 +4,8 @@
     tests/system/record_fixtures.py PROGRAM
 
 Run it once for each release, on Linux, after `npm ci` in clients/javascript. Add each new kind of
-data here. `tests/contract/releases.rs`, `tests/cli/dump.rs` and
-`clients/javascript/tests/releases.test.js` read the folder.
+data here. `tests/contract/releases.rs` and `tests/cli/dump.rs` read the folder, and so do
+`releases.test.js` and `upgrade.test.js` of the JavaScript client.
 """
 
 import gzip
@@ -214,7 +214,8 @@ def record_users(cluster, checks, later):
     fields = {"rank": {"type": "integer"}, "approved": {"readOnly": True}}
     fields |= {stamp: {"x-stamp": stamp} for stamp in ("creator", "editor")}
     home.call("PUT", "/v1/schemas/orders%2F", {"properties": fields, "x-indexes": ["rank"]})
-    rights = [{"role": "write", "prefix": prefix} for prefix in ("orders/", "full/")]
+    home.call("PUT", "/v1/schemas/lists%2F*", {"required": ["title"]})
+    rights = [{"role": "write", "prefix": prefix} for prefix in ("orders/", "full/", "lists/")]
     drafts = ({"name": name, "rights": rights} for name in ("ann", "eve"))
     ann, eve = (home.call("POST", "/v1/tokens", draft).json() for draft in drafts)
     cluster.converge()
@@ -239,6 +240,8 @@ def record_users(cluster, checks, later):
     later.expect("PUT", "/v1/maps/full%2F1", {"a": 1}, bearer(ann), status=403, contains=["quota"])
     for field in "rank", "approved":
         later.expect("PATCH", order, {field: False}, bearer(ann), status=422, contains=[field])
+    for key, status in ("lists%2F1", 422), ("lists%2F1%2Fitem", 201):
+        later.expect("PUT", f"/v1/maps/{key}", {"done": True}, bearer(ann), status=status)
     later.expect("PATCH", order, {"rank": 8}, bearer(ann))
     later.expect("GET", order, json={"creator": "eve", "editor": "ann", "approved": True})
     later.expect("GET", by_rank, json={"items": [{"key": "orders/1"}, {"key": "orders/2"}]})
@@ -258,6 +261,8 @@ def record_leaves(home, checks):
             grant = home.call("POST", "/v1/tokens", {"role": "write", "leaf": name}).json()
             leaf.token = grant["token"]
             retry("the leaf's data", lambda leaf=leaf: leaf.call("GET", "/v1/kv/logged"))
+            if draft:
+                record_added_prefix(home, leaf, checks)
         finally:
             leaf.kill()
         checks.expect("GET", "/v1/kv/logged", "", bearer(grant), status=status)
@@ -265,6 +270,16 @@ def record_leaves(home, checks):
             checks.expect("GET", "/v1/kv/flushed", "", bearer(grant), status=403)
     home.call("DELETE", "/v1/cluster/members/stolen?revoke=true")
     return leaves[1:]
+
+
+def record_added_prefix(home, leaf, checks):
+    """Gives a running leaf with a scope one more write prefix, and writes under it."""
+    home.call("POST", "/v1/cluster/scopes", {"leaf": leaf.name, "write": ["points/{name}/"]})
+    grant = home.call("POST", "/v1/tokens", {"role": "write", "leaf": leaf.name}).json()
+    path = f"/v1/kv/points%2F{leaf.name}%2Fann"
+    retry("the new prefix", lambda: leaf.call("PUT", path, "ten", TEXT | bearer(grant)))
+    retry("the leaf's write", lambda: home.call("GET", path))
+    checks.expect("GET", path, "", bearer(grant), contains=["ten"])
 
 
 def record_unsent_write(leaf):
@@ -313,6 +328,13 @@ def record_offline_edits(home, later):
     later.expect("GET", "/v1/maps/logged", json={"visits": 6, "offline": True})
     later.expect("GET", "/v1/sets/logged/members/b", status=404)
     return copy
+
+
+def record_unsent_work(program):
+    """Returns the rows of a JavaScript client with refused edits, a photo and a draft."""
+    command = ["node", ROOT / "clients/javascript/tests/record_work.js"]
+    environment = ENVIRONMENT | {"GRAPEVINE": program}
+    return subprocess.check_output(command, env=environment, text=True)
 
 
 def record_hint(home, later):
@@ -408,6 +430,7 @@ def main():
         for name in "replicated", "sharded":
             with Cluster(Path(scratch, name), ["home", "ship"], secret, HOST) as cluster:
                 record(cluster, program, recorded / name, name == "sharded")
+        (recorded / "unsent_work.json").write_text(record_unsent_work(program))
         shutil.copytree(recorded, release)
     print(f"recorded {release}")
 

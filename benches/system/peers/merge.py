@@ -80,7 +80,7 @@ def grapevine(program, directory, cleanup, options):
     yield visible(nodes, "/v1/contacts", book)
 
 
-def start_couchdb(program, directory, cleanup):
+def start_couchdb(program, directory, cleanup, settings=""):
     (port,) = free_ports(1)
     prefix = Path(program).parent.parent
     directory.mkdir()
@@ -89,12 +89,13 @@ def start_couchdb(program, directory, cleanup):
         f"[couchdb]\nsingle_node=true\ndatabase_dir={directory}\nview_index_dir={directory}",
         f"[chttpd]\nbind_address=127.0.0.1\nport={port}",
         "[cluster]\nn=1\n[admins]\na=b\n[log]\nlevel=error\n",
+        f"{settings}\n",
     ]
     (directory / "local.ini").write_text("\n".join(sections))
     files = {"COUCHDB_ARGS_FILE": f"{directory}/vm.args"}
     files["COUCHDB_INI_FILES"] = f"{prefix}/lib/couchdb/etc/default.ini {directory}/local.ini"
-    spawn(cleanup, [program], env=os.environ | files)
     node = Connection(f"127.0.0.1:{port}", timeout=300)
+    node.process = spawn(cleanup, [program], env=os.environ | files)
     node.login = {"Authorization": "Basic YTpi"}
     retry("the start", lambda: node.call("PUT", "/book"), 60)
     return node

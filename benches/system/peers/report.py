@@ -1,4 +1,4 @@
-"""Turns results.json into the table of docs/design/performance.md and the chart of the README."""
+"""Turns results.json into a table and a chart for the performance page, and one for the README."""
 
 import json
 import math
@@ -8,12 +8,15 @@ from statistics import median
 
 RESULTS = Path(__file__).resolve().with_name("results.json")
 DOCS = RESULTS.parents[3] / "docs"
-# The sections of the chart. A bar has a label, the row of Grapevine, the peer, and its row if that
-# is another one.
+# A bar has a label, the row of Grapevine, the peer, and its row if that is another one.
+SYNC_BARS = [
+    ("Merge offline edits", "merge edits of both sides, s", "CouchDB", None),
+    ("Copy to a new node", "copy them to a new node, s", "CouchDB", None),
+]
+README_SECTIONS = {"Our main job: sync and merge": SYNC_BARS}
 SECTIONS = {
     "Our main job: sync and merge": [
-        ("Merge offline edits", "merge edits of both sides, s", "CouchDB", None),
-        ("Copy to a new node", "copy them to a new node, s", "CouchDB", None),
+        *SYNC_BARS,
         ("Load contacts", "load contacts, s", "CouchDB", None),
     ],
     "Single keys": [
@@ -77,10 +80,10 @@ def bar(y, label, ratios):
     ]
 
 
-def chart(results):
+def chart(results, sections):
     parts = []
     y = ROW_HEIGHT
-    for heading, bars in SECTIONS.items():
+    for heading, bars in sections.items():
         y += ROW_HEIGHT
         parts.append(text(12, y, "start", heading, "bold"))
         for label, row, peer, peer_row in bars:
@@ -106,7 +109,8 @@ def chart(results):
 
 
 def publish(results):
-    (DOCS / "images/speed.svg").write_text(chart(results))
+    (DOCS / "images/speed.svg").write_text(chart(results, SECTIONS))
+    (DOCS / "images/sync-speed.svg").write_text(chart(results, README_SECTIONS))
     page = DOCS / "design/performance.md"
     page.write_text(
         re.sub(

@@ -50,6 +50,10 @@ export type DuplicateReason = "phone" | "email" | "name";
  */
 export type Duration = number | string;
 /**
+ * What a user may do in a folder.
+ */
+export type FolderAccess = "denied" | "read" | "write";
+/**
  * The format of an imported file.
  */
 export type ImportFileFormat = "vcard" | "csv";
@@ -183,6 +187,7 @@ export interface Schemas {
   ExportBody: ExportBody;
   FieldChange: FieldChange;
   FieldVersion: FieldVersion;
+  FolderAccess: FolderAccess;
   GarbageCollection: GarbageCollection;
   GroupRename: GroupRename;
   GroupSize: GroupSize;
@@ -310,6 +315,8 @@ export interface Schemas {
   VotersBody: VotersBody;
   WinningEdit: WinningEdit;
   WriteBody: WriteBody;
+  WritePrefixesBody: WritePrefixesBody;
+  WritePrefixesReport: WritePrefixesReport;
   WriteResult: WriteResult;
 }
 /**
@@ -687,6 +694,11 @@ export interface CardReport {
  */
 export interface Change {
   /**
+   * Only in `/v1/watch` with `shares`: the user's access to the folder `key` has changed. Such
+   * an event names no entity.
+   */
+  access?: FolderAccess;
+  /**
    * Only in `/v1/changes` with `allow_behind`.
    */
   clock?: EntityClock;
@@ -740,6 +752,11 @@ export interface Change {
  * A page of changes.
  */
 export interface ChangesPage {
+  /**
+   * Only with `shares`: what the user may do under `prefix`. With `denied`, the page has no
+   * items, and `token` is the position of the denial.
+   */
+  access?: FolderAccess;
   /**
    * Only from a node that is behind: the positions whose writes it lacks, separated by commas.
    */
@@ -1427,6 +1444,11 @@ export interface EditBody {
    */
   op: string;
   /**
+   * The id of the client's first edit that the person saw beside `version`. Without it, all
+   * earlier edits of the client count as seen.
+   */
+  own_since?: string | null;
+  /**
    * For `patch`: a merge patch (RFC 7396), or the lists `add` and `remove` of a set.
    */
   patch?: {
@@ -1890,8 +1912,8 @@ export interface InvitationDraft {
    */
   uses?: number | null;
   /**
-   * The prefixes that a leaf receives and writes, such as `shops/{name}/`. They are fixed for
-   * its name.
+   * The prefixes that a leaf receives and writes, such as `shops/{name}/`. Its name
+   * never loses one.
    */
   write?: string[];
 }
@@ -4160,6 +4182,57 @@ export interface WriteBody {
    */
   text?: string;
   ttl?: Duration | null;
+}
+/**
+ * Write prefixes for leaves with a scope. Give either `leaf` or `all`.
+ */
+export interface WritePrefixesBody {
+  /**
+   * True for all leaves that have a scope and are not locked out.
+   */
+  all?: boolean;
+  /**
+   * True to get the report, and change nothing.
+   */
+  dry_run?: boolean;
+  /**
+   * The name of the leaf.
+   */
+  leaf?: string | null;
+  /**
+   * True if a prefix may overlap a write prefix of another leaf.
+   */
+  shared?: boolean;
+  /**
+   * The prefixes to add, such as `points/{name}/`. They can never be removed.
+   */
+  write: string[];
+}
+/**
+ * The result of adding write prefixes.
+ */
+export interface WritePrefixesReport {
+  /**
+   * The new prefixes of each leaf, by its name. A leaf that had them all has an empty list.
+   */
+  added: {
+    [k: string]: string[];
+  };
+  /**
+   * The ids of the open invitations whose leaves will not get the prefixes.
+   */
+  invitations: string[];
+  /**
+   * The ids of the limited access tokens that write in these leaves, but not in a new prefix,
+   * each with its name.
+   */
+  tokens: {
+    [k: string]: string;
+  };
+  /**
+   * Possible mistakes in the prefixes.
+   */
+  warnings: string[];
 }
 /**
  * The result of one write.

@@ -1,8 +1,8 @@
 /**
  * A client for Grapevine, an offline-first database in which every node accepts writes at any time.
  *
- * It runs in browsers and in Node 20.3 or later, and needs nothing else. Every node serves it at
- * `/client.js`.
+ * It runs in browsers and in Node 20.3 or later, and needs nothing else. React Native needs Expo,
+ * and a call of `setPlatform`. Every node serves the client at `/client.js`.
  *
  * ```js
  * import { Grapevine } from "http://127.0.0.1:7801/client.js";
@@ -18,17 +18,20 @@
 
 export { Leadership } from "./cluster.js";
 export * from "./copy/app/collection.js";
+export { LiveField } from "./copy/app/field.js";
 export { attachmentsOf } from "./copy/app/files/attachment.js";
 export { LiveFile } from "./copy/app/files/live_file.js";
 export { Form } from "./copy/app/form.js";
-export { Live, LiveCounter } from "./copy/app/live.js";
+export { Live, LiveCounter, LiveQuery } from "./copy/app/live.js";
 export { LocalCopy } from "./copy/app/local_copy.js";
 export { sqliteStorage } from "./copy/storage/sqlite.js";
 export { GrapevineError } from "./error.js";
 export { Grapevine } from "./grapevine.js";
+export { setPlatform } from "./platform.js";
 export { Subscription } from "./subscription.js";
 export * from "./types.js";
 export { throttle, uuid } from "./util.js";
 
 /** @typedef {import("./copy/app/batch.js").Batch} Batch */
+/** @typedef {import("./platform.js").Platform} Platform */
 /** @template T @typedef {import("./copy/app/form.js").Changes<T>} Changes */

@@ -1,5 +1,7 @@
 // The operations on members, access tokens, leases and schemas.
+
 import { GrapevineError } from "./error.js";
+import { abortReason } from "./platform.js";
 import { idempotent, ifFound, MIN_BACKOFF_MS, path, sleep } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
@@ -278,7 +280,7 @@ export class Leadership {
       };
       const timer = setInterval(attempt, Math.max((this.lease.ttl * 1_000) / 15, 500));
       signal.addEventListener("abort", () => clearInterval(timer));
-      signal.addEventListener("abort", () => reject(signal.reason));
+      signal.addEventListener("abort", () => reject(abortReason(signal)));
       attempt();
     });
     return renewed.finally(() => done.abort());

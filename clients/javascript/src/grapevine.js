@@ -4,9 +4,11 @@ import { Cluster, Leases, RecordSchemas, Tokens } from "./cluster.js";
 import { Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
 import { Contacts } from "./contacts.js";
 import { GrapevineError, readProblem } from "./error.js";
+import { send, throwIfAborted } from "./platform.js";
 import { SharedStream } from "./shared_stream.js";
 import { Trash } from "./trash.js";
 import {
+  concatBytes,
   MAX_BACKOFF_MS,
   MIN_BACKOFF_MS,
   nodeUrl,
@@ -92,7 +94,7 @@ export class Grapevine {
   constructor(options = {}) {
     const nodes = [options.nodes ?? []].flat();
     this.#discoverAt = nodes.length === 0 ? 0 : Infinity;
-    if (nodes.length === 0 && !import.meta.url.startsWith("http"))
+    if (nodes.length === 0 && !import.meta.url?.startsWith("http"))
       throw new TypeError("nodes is missing: give the address of a node");
     if (nodes.length === 0) nodes.push(import.meta.url.replace(MODULE_PATH, ""));
     this.#nodes = [...new Set(nodes.map(nodeUrl))].slice(0, MAX_NODES);
@@ -261,9 +263,14 @@ export class Grapevine {
   request(method, path, call = {}) {
     return this.#send(method, path, call, async (response, onProgress) => {
       const body = await readBody(response, onProgress);
-      if (!call.isRaw && response.headers.get("Content-Type")?.includes("json"))
-        return readJson(await new Response(body).text());
-      return /** @type {T} */ (response.status === 204 ? undefined : new Response(body, response));
+      const text = async () => new TextDecoder().decode(body);
+      const { status, statusText, headers } = response;
+      if (!call.isRaw && headers.get("Content-Type")?.includes("json"))
+        return readJson(await text());
+      if (status === 204) return /** @type {T} */ (undefined);
+      const whole = new Response(body.buffer, { status, statusText, headers });
+      // The `Response` of React Native would read each byte as a character.
+      return /** @type {T} */ (Object.assign(whole, { text }));
     });
   }
 
@@ -302,12 +309,13 @@ export class Grapevine {
    * @param {(change: Change) => void} deliver
    * @param {SubscriptionOptions} [options]
    */
-  watch({ collection, prefix, since, where, whereByPrefix }, deliver, options) {
+  watch({ collection, prefix, since, where, whereByPrefix, shares }, deliver, options) {
     const byPrefix = where ? { ...whereByPrefix, "": where } : whereByPrefix;
     const filter = {
       collection: collection || (byPrefix && "maps"),
       prefix: String(prefix ?? ""),
       where_by_prefix: byPrefix && writeWhere(byPrefix),
+      shares: shares || undefined,
     };
     return this.#stream.subscribe({ filter, position: since, deliver }, options);
   }
@@ -425,7 +433,7 @@ export class Grapevine {
     try {
       // Data that needs a token must not stay in the browser's cache after the token is gone.
       const cache = token ? "no-store" : "default";
-      const response = await fetch(url, {
+      const response = await send(url, {
         method,
         headers,
         body,
@@ -449,7 +457,7 @@ export class Grapevine {
       return await read(response, onProgress);
     } catch (error) {
       if (error instanceof GrapevineError) throw error;
-      if (call.signal?.aborted) throw call.signal.reason;
+      throwIfAborted(call.signal);
       const cause = /** @type {any} */ (error).cause;
       const reason = timeout.signal.aborted
         ? "no response in time"
@@ -505,12 +513,13 @@ function sizeOf(body) {
  * @param {Response} response
  * @param {() => void} onProgress
  */
-function readBody(response, onProgress) {
-  const watch = new TransformStream({
-    transform(chunk, next) {
-      onProgress();
-      next.enqueue(chunk);
-    },
-  });
-  return new Response(response.body?.pipeThrough(watch)).arrayBuffer();
+async function readBody(response, onProgress) {
+  const reader = response.body?.getReader();
+  if (!reader) return new Uint8Array(await response.arrayBuffer());
+  const parts = [];
+  for (let read = await reader.read(); !read.done; read = await reader.read()) {
+    onProgress();
+    parts.push(read.value);
+  }
+  return concatBytes(parts);
 }

@@ -38,7 +38,7 @@ export class SharedStream {
   /** The access token with which the connection began. */
   #token = "";
   #wake = () => {};
-  /** @type {SharedStream | undefined} It takes the field filters that do not fit into one URL. */
+  /** @type {SharedStream | undefined} It takes the folders and field filters that do not fit into one URL. */
   #overflow;
 
   /** @param {Grapevine} client */
@@ -48,7 +48,8 @@ export class SharedStream {
 
   /** @param {Source} source @param {SubscriptionOptions} [options] @returns {Subscription} */
   subscribe(source, options = {}) {
-    if (source.filter.where_by_prefix && this.#subscribers.size && !fits(this.#filters(source))) {
+    const isFixed = source.filter.where_by_prefix || source.filter.shares;
+    if (isFixed && this.#subscribers.size && !fits(this.#filters(source))) {
       this.#overflow ??= new SharedStream(this.#client);
       return this.#overflow.subscribe(source, options);
     }
@@ -240,7 +241,12 @@ export class SharedStream {
     const sources = [...this.#subscribers].map(({ source }) => source).concat(added);
     for (let length = MAX_PREFIX_LENGTH; ; length >>= 1) {
       const all = sources.map(({ filter }) =>
-        JSON.stringify({ ...filter, prefix: [...filter.prefix].slice(0, length).join("") }),
+        // Only the whole name of a folder finds its share.
+        JSON.stringify(
+          filter.shares
+            ? filter
+            : { ...filter, prefix: [...filter.prefix].slice(0, length).join("") },
+        ),
       );
       const filters = [...new Set(all)].sort();
       if (length === 0 || fits(filters)) return filters;

@@ -54,10 +54,13 @@ export class Subscriber {
   }
 
   /** True if a filter of the shared stream has all its events. @param {Source["filter"]} range */
-  isCoveredBy = ({ collection, prefix, where_by_prefix }) => {
+  isCoveredBy = ({ collection, prefix, where_by_prefix, shares }) => {
     const { filter } = this.source;
     const hasSameKind =
       collection === filter.collection && where_by_prefix === filter.where_by_prefix;
+    // A filter above a shared folder does not have that folder.
+    if (shares || filter.shares)
+      return hasSameKind && shares === filter.shares && prefix === filter.prefix;
     return hasSameKind && filter.prefix.startsWith(prefix);
   };
 
@@ -67,8 +70,9 @@ export class Subscriber {
    * @param {string} event Its JSON, without `matches`.
    * @param {Source["filter"][]} ranges The filters of the stream.
    */
-  receive({ collection, key, deleted, matches }, event, ranges) {
+  receive({ collection, key, deleted, matches, access }, event, ranges) {
     const { filter } = this.source;
+    if (access) return filter.shares && filter.prefix.startsWith(key) && this.#deliver(event);
     if ((filter.collection ?? collection) !== collection || !key.startsWith(filter.prefix)) return;
     const isMatch = !matches || matches[ranges.findIndex(this.isCoveredBy)];
     if (isMatch === undefined) return;

@@ -119,12 +119,14 @@
  * @property {string} [prefix]
  * @property {Where} [where] Only maps that match. One that stops matching comes as `left`.
  * @property {Record<string, Where>} [whereByPrefix] Like `where`, for some prefixes only.
+ * @property {boolean} [shares] Also uses the share of the folder in which `prefix` lies. A change
+ *   with `access` says when that ends.
  * @property {string} [since] Continues from a token of `/v1/changes`.
  */
 
 /**
  * @typedef {object} Source The events of one subscription.
- * @property {{ collection?: string, prefix: string, where_by_prefix?: string }} filter
+ * @property {{ collection?: string, prefix: string, where_by_prefix?: string, shares?: boolean }} filter
  * @property {(change: Change) => unknown} deliver
  * @property {string} [position] The subscription begins after it.
  * @property {{ path: string, since: () => Promise<string> }} [topic] The stream with the backlog of
@@ -163,13 +165,14 @@
  * @property {string} [content_type]
  */
 /**
- * @typedef {object} EditDetails What a copy adds to an edit. The first seven go to a node.
+ * @typedef {object} EditDetails What a copy adds to an edit. The first eight go to a node.
  * @property {string} id
  * @property {string} at
  * @property {string} [version]
  * @property {Fields} [base]
  * @property {string[][]} [creates]
  * @property {number} [not_after]
+ * @property {string} [own_since]
  * @property {string} [group]
  * @property {number} seq Its position in the queue.
  * @property {number} [firstSeq] The `seq` of the record's first edit with this version.
@@ -180,23 +183,31 @@
  * @property {string} [name] The name of the contact before the edit.
  * @property {boolean} [isNew] The copy had nothing of the entity before the edit.
  * @property {boolean} [needsRow] The copy shows this patch only on a record that it has.
+ * @property {string} [buildsOn] The edit has no effect without the records under this prefix.
+ * @property {string} [members] The edit changes only the roles of these members of a folder.
  * @property {number} [mergedMs] When a node has stored it.
  */
 /** @typedef {Edit & EditDetails} PendingEdit */
 /**
  * @typedef {object} Refusal
- * @property {"rejected" | "over_quota" | "blocked" | "too_old" | "lost" | "gone"} kind
+ * @property {"rejected" | "over_quota" | "blocked" | "too_old" | "lost" | "gone" | "incomplete" |
+ *   "deleted" | "missing" | "draft"} kind
  * @property {string} reason A text for people.
- * @property {string} key The record that the reason is about. In a group, it can be another one.
+ * @property {string} key The record that the reason is about. In a batch, it can be another one.
  * @property {{ path: string, reason: string }[]} errors Those of a schema.
  * @property {boolean} mayHaveArrived A node may have stored the change from an earlier request.
  */
 /** @typedef {{ state: "waiting" | "refused", refusal?: Refusal }} PendingStatus */
 /**
- * @typedef {PendingStatus & { collection: string, key: string, edits: PendingEdit[] }} PendingChange
- *   The edits of one entity that no node has stored. Each count is a change of its own.
+ * @typedef {object} PendingChange The edits of one entity that no node shows. Each count is a change
+ *   of its own.
+ * @property {string} collection
+ * @property {string} key
+ * @property {"waiting" | "refused" | "set_aside"} state Only `retry` sends one that is set aside.
+ * @property {Refusal} [refusal] The reason, unless it only waits.
+ * @property {PendingEdit[]} edits
  */
-/** @typedef {{ seq: number, edit: Edit & { at: string }, isDraft?: boolean }} SetAside */
+/** @typedef {{ seq: number, edit: PendingEdit, isDraft?: boolean, isDeleted?: boolean }} SetAside A stored row. */
 /**
  * @typedef {{ version?: string, versions?: Versions, fields?: Fields, name?: string }} ReadValue An
  *   entity as a read has returned it.
@@ -205,8 +216,7 @@
  * @typedef {object} Versions The paths at which a person sees another version of an entity.
  * @property {{ path: string[], version?: string, order: number }[]} [hiding] These values may hide
  *   one that the person has not seen. The oldest version is first.
- * @property {{ path: string[], version?: string }[]} [combined] These values are from a node that
- *   lacks other writes. The newest is first.
+ * @property {string} [ownSince] The value may lack the copy's own edits before the one with this id.
  */
 /** @typedef {{ collection: string, key: string, value: unknown, round?: number }} StoredEntity */
 /**
@@ -216,8 +226,9 @@
  *   C extends "sets" ? { key: string, members: SetMember[] } : unknown} CopyValue
  */
 /**
- * @typedef {{ collection: string, key: string, current?: { value: unknown } }}
- *   CopyChange Without `current`, the value must be read from the database.
+ * @typedef {{ collection: string, key: string, current?: { value: unknown }, paths?: string[][] }}
+ *   CopyChange Without `current`, the value must be read from the database. Only a save of this
+ *   device has the `paths` that it writes.
  */
 /** @typedef {import("./copy/storage/interface.js").CopyStorage} CopyStorage */
 /** @typedef {import("./copy/storage/interface.js").SqliteDriver} SqliteDriver */
@@ -232,7 +243,7 @@
  * @property {number} [fileCacheBytes] The limit of the cache for files. The default is 256 MiB.
  * @property {number} [maxFileBytes] The limit of one file. The default is 256 MiB.
  * @property {number} [maxEditBytes] A larger edit or batch is refused. The default is 8 MiB.
- * @property {Promise<unknown>} [downloadAfter] Downloads wait for it.
+ * @property {Promise<unknown>} [downloadAfter] Downloads wait for it, unless a `get` needs them.
  */
 /**
  * @typedef {object} CopyState
@@ -246,12 +257,22 @@
  *   copy then has only those that were given to `keep`, or edited.
  * @property {number} waiting The number of edits that wait.
  * @property {number} refused The number of edits that were refused at their last try.
- * @property {number} setAside The number of records that are set aside.
+ * @property {number} setAside The number of pending changes that are set aside.
  * @property {number} waitingFiles The number of files that wait or are uploading.
  * @property {number} failedFiles The number of files that a node has refused.
+ * @property {Record<string, FolderState>} folders The state of each followed folder.
  * @property {string} [syncedAt] When the copy last got all changes.
+ * @property {string} [clearedAt] When the browser cleared the copy while this page was open.
  * @property {GrapevineError} [error] Why the copy could not synchronize. For a full disk, it is
  *   the browser's `QuotaExceededError`.
+ */
+/** @typedef {"loading" | "readable" | "writable" | "denied"} FolderState */
+/**
+ * @typedef {object} FolderMember
+ * @property {string} name Such as `email:bob@example.org`.
+ * @property {"read" | "write" | "none"} role
+ * @property {"saved" | "waiting" | "refused"} state With `saved`, a node has this role.
+ * @property {Refusal} [refusal]
  */
 /**
  * @typedef {{ file: string, size: number, type: string, sha256: string, name?: string }} Attachment
@@ -263,6 +284,7 @@
  * @property {number} transferredBytes The progress of the upload or the download.
  * @property {Error & { kind?: string }} [error] Why the file waits or has failed.
  * @property {Blob} [blob] The content, if the device has it.
+ * @property {Uint8Array} [bytes] In React Native, it replaces `blob`.
  * @property {string} [url] The same for `src` or `href`. It cannot run a script in this origin.
  */
 /**

@@ -1,7 +1,10 @@
 // Helpers that several modules share.
 
+import { abortReason, randomBytes } from "./platform.js";
+
 export const MIN_BACKOFF_MS = 150;
 export const MAX_BACKOFF_MS = 5_000;
+export const MAX_KEY_BYTES = 1_024;
 /** A subscription remembers this many messages, to leave out repeated ones. */
 const MAX_CACHE_ENTRIES = 10_000;
 /** Half of a character, which UTF-8 cannot hold. */
@@ -31,7 +34,7 @@ export function idempotent(key = uuid()) {
 
 /** Returns a new UUID of version 7, which begins with its time. `crypto.randomUUID` makes none. */
 export function uuid() {
-  const bytes = crypto.getRandomValues(new Uint8Array(16));
+  const bytes = randomBytes(16);
   const now = Date.now();
   const view = new DataView(bytes.buffer);
   view.setUint16(0, Math.floor(now / 2 ** 32));
@@ -44,9 +47,9 @@ export function uuid() {
 
 /**
  * `JSON` knows only doubles. Other numbers pass through it as strings with this prefix. It is
- * random, so no stored text begins with it.
+ * random, so no stored text begins with it. `uuid` may not work yet while this module loads.
  */
-const NUMBER_MARK = uuid();
+const NUMBER_MARK = `${Math.random()}_${Math.random()}_`.replaceAll(".", "");
 const MARKED_NUMBER = new RegExp(`"${NUMBER_MARK}([^"]+)"`, "g");
 
 /** Replaces the numbers in JSON by marked strings. Throws if it is no JSON. @param {string} text */
@@ -66,12 +69,20 @@ function markNumbers(text) {
  * @returns {T}
  */
 export function readJson(text) {
-  if (!/(^|[\s:,[])-?\d{16}/.test(text)) return JSON.parse(text);
+  const parsed = JSON.parse(text);
+  // The digits may be in a string, such as the number of a bank card.
+  if (!/\d{16}/.test(text) || !hasUnsafeInteger(parsed)) return parsed;
   return JSON.parse(markNumbers(text), (_, value) => {
     if (typeof value !== "string" || !value.startsWith(NUMBER_MARK)) return value;
     const digits = value.slice(NUMBER_MARK.length);
     return /[.e]/i.test(digits) ? Number(digits) : exactInteger(digits);
   });
+}
+
+/** @param {unknown} value @returns {boolean} */
+function hasUnsafeInteger(value) {
+  if (typeof value === "number") return Math.abs(value) > Number.MAX_SAFE_INTEGER;
+  return typeof value === "object" && value !== null && Object.values(value).some(hasUnsafeInteger);
 }
 
 /** Returns a `number` if that is exact, and otherwise a `bigint`. @param {string | bigint} it */
@@ -164,7 +175,7 @@ export function sleep(ms, signal) {
     const end = () => {
       clearTimeout(timer);
       signal?.removeEventListener("abort", end);
-      signal?.aborted ? reject(signal.reason) : resolve();
+      signal?.aborted ? reject(abortReason(signal)) : resolve();
     };
     const timer = setTimeout(end, ms);
     signal?.addEventListener("abort", end);
@@ -203,7 +214,34 @@ const PASSIVE_TYPE = /^((image|audio|video)\/[\w.-]+|application\/pdf|text\/plai
 export async function safeUrl(blob) {
   if (blob.type.startsWith("image/svg+xml"))
     return `data:image/svg+xml,${encodeURIComponent(await blob.text())}`;
+  return URL.createObjectURL(blob.slice(0, blob.size, passiveType(blob.type)));
+}
+
+/** Returns `type` if it cannot run a script, and otherwise that of plain bytes. @param {string} type */
+export function passiveType(type) {
   // The codecs of a recording are a list with commas, and a browser needs none of them.
-  const type = [blob.type, blob.type.split(";")[0]].find((text) => PASSIVE_TYPE.test(text));
-  return URL.createObjectURL(blob.slice(0, blob.size, type ?? "application/octet-stream"));
+  const passive = [type, type.split(";")[0]].find((text) => PASSIVE_TYPE.test(text));
+  return passive ?? "application/octet-stream";
+}
+
+/** @param {Uint8Array[]} parts */
+export function concatBytes(parts) {
+  const bytes = new Uint8Array(parts.reduce((size, part) => size + part.length, 0));
+  let offset = 0;
+  for (const part of parts) {
+    bytes.set(part, offset);
+    offset += part.length;
+  }
+  return bytes;
+}
+
+/** A function takes only so many arguments. */
+const CHARS_PER_CALL = 8_192;
+
+/** @param {Uint8Array} bytes */
+export function toBase64(bytes) {
+  let text = "";
+  for (let offset = 0; offset < bytes.length; offset += CHARS_PER_CALL)
+    text += String.fromCharCode(...bytes.subarray(offset, offset + CHARS_PER_CALL));
+  return btoa(text);
 }

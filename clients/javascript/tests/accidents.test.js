@@ -136,7 +136,9 @@ class Device {
   /** Checks progress: the queue empties, and each tab gets the records that its user may read. */
   async settle() {
     const owners = this.isInTeam ? [this.user, "team"] : [this.user];
-    const records = Object.fromEntries([...this.model].filter(([id]) => owners.includes(id.split("/")[0])));
+    const isVisible = (/** @type {string} */ id) =>
+      owners.includes(id.split("/")[0]) || this.refused[this.user].includes(this.root + id);
+    const records = Object.fromEntries([...this.model].filter(([id]) => isVisible(id)));
     const expected = {
       records,
       listed: Object.keys(records).length,
@@ -211,6 +213,9 @@ const ACCIDENTS = {
     await device.write("team/deleted");
     await device.settle();
     await form.save({ status: "done" });
+    const [change] = (await device.copy.pending()).filter(({ state }) => state === "set_aside");
+    assert.deepEqual(change.edits[0].fields, { title: "Van", status: "done" });
+    await device.copy.discard(change);
   },
   async "the line breaks during large transfers"(device) {
     device.fault = "bad line";
@@ -237,6 +242,7 @@ const ACCIDENTS = {
     const key = `${device.root}team/unsent`;
     await device.copy.edit({ collection: "maps", key, op: "put", fields: { title: "Bus" } });
     device.refused[device.user].push(key);
+    device.model.set("team/unsent", { title: "Bus" });
     device.isInTeam = false;
     device.setToken();
     device.fault = "none";
@@ -247,7 +253,6 @@ const ACCIDENTS = {
     database.close();
     assert.doesNotMatch(String(keys), /team/);
     device.refused[device.user].pop();
-    device.model.set("team/unsent", { title: "Bus" });
     device.isInTeam = true;
     device.setToken();
   },

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { after, before, describe, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
 import { Cluster, later, Playground, program, until } from "./cluster.js";
-import { openDevice, untilSynced, update } from "./device.js";
+import { openDevice, retrySetAside, untilSynced, update } from "./device.js";
 import { plainValue } from "./dictionary.js";
 
 /** @import { TestContext } from "node:test" */
@@ -68,8 +68,9 @@ describe("without a layout", () => {
     await bob.maps.put("a/live", { x: 2 });
     await until(() => copy.get("maps", "a/live"), "a change arrives by itself", 60);
     await untilSynced(copy);
+    // Each node has a write of `both` that the other lacks. Only a node can merge them.
     const expected = {
-      ...{ newer: { x: 1 }, created: { x: 1, rank: 2 }, both: { y: { a: 1, b: 2 } }, live: { x: 2 } },
+      ...{ newer: { x: 1 }, created: { x: 1, rank: 2 }, both: { x: 0, y: { a: 1, b: 0 } }, live: { x: 2 } },
       ...{ own: { text: "own" }, value: "new", count: 7, repeated: 100, sum: 127 },
     };
     assert.deepEqual(await contents(copy), expected);
@@ -91,17 +92,17 @@ describe("without a layout", () => {
         const all = await contents(reloaded);
         return all.repeated === 100 && all.sum === 128 && all;
       }, "the nodes have merged the counts");
-      assert.deepEqual(merged, { ...expected, sum: 128, unseen: { x: 3 } });
-      assert.deepEqual([await reloaded.pending(), await reloaded.setAside()], [[], []]);
+      assert.deepEqual(merged, { ...expected, both: { y: { a: 1, b: 2 } }, sum: 128, unseen: { x: 3 } });
+      assert.deepEqual(await reloaded.pending(), []);
     }
   });
 
   /**
-   * Returns a copy that combines record 1 from two nodes, and its second node.
+   * Returns a copy whose record 1 has a write that its second node lacks, and that node.
    * @param {TestContext} context
    * @param {{ earlier?: object, later?: object }} patches One on the second node, then one on the first.
    */
-  async function combiningCopy(context, patches = {}) {
+  async function divergedCopy(context, patches = {}) {
     const prefix = `${uuid()}/`;
     const [first, office] = cluster.urls.map((nodes) => new Grapevine({ nodes }));
     await office.maps.put(`${prefix}1`, { text: "old" });
@@ -124,8 +125,8 @@ describe("without a layout", () => {
     return { ...device, prefix, office, values, texts: () => values("text") };
   }
 
-  test("a text in a combined record replaces the visible text, and no conflict", async (context) => {
-    const { notes, read, prefix, office, texts } = await combiningCopy(context);
+  test("a text in a diverged record replaces only the text that the copy shows", async (context) => {
+    const { notes, read, prefix, office, texts } = await divergedCopy(context);
     await office.maps.patch(`${prefix}1`, { text: "office" });
     await texts();
     const bob = await openDevice(context, addressOf(cluster.urls[1]), { prefix });
@@ -135,13 +136,79 @@ describe("without a layout", () => {
     await later();
     await form.save({ text: "bob" });
     await untilSynced(bob.copy);
-    assert.deepEqual([await texts(), (await read()).text], [["bob", "ann"], "bob"]);
+    assert.deepEqual([await texts(), (await read()).text], [["bob", "ann"], "ann"]);
     await update(notes, "1", { text: "ann again" });
-    assert.deepEqual(await texts(), ["ann again", "ann"]);
+    assert.deepEqual(await texts(), ["ann again", "bob"]);
   });
 
-  test("the correction of a refused text in a combined record erases no unseen text", async (context) => {
-    const { copy, notes, read, prefix, office, texts } = await combiningCopy(context);
+  test("a save keeps an own earlier text that the record no longer shows", async (context) => {
+    const prefix = `${uuid()}/`;
+    const office = new Grapevine({ nodes: cluster.urls[1] });
+    await office.maps.put(`${prefix}1`, { text: "old" });
+    await cluster.heal();
+    const open = (/** @type {number} */ node, options = {}) =>
+      openDevice(context, addressOf(cluster.urls[node]), { prefix, name: prefix, ...options });
+    (await open(1)).copy.close();
+    await cluster.cut("node-1");
+    // Only the first node gets this text, and the second one refuses its repeat.
+    const first = await open(0, { downloadAfter: new Promise(() => {}) });
+    await update(first.notes, "1", { text: "too long" });
+    await until(() => first.copy.state.waiting === 0, "the text is merged");
+    first.copy.close();
+    await office.schemas.put(prefix, { properties: { text: { maxLength: 6 } } });
+    await office.maps.patch(`${prefix}1`, { rank: 1 });
+    const second = await open(1);
+    assert.equal((await second.read()).text, "old");
+    second.link.set("partitioned");
+    await update(second.notes, "1", { text: "new" });
+    await cluster.heal();
+    second.link.set("open");
+    await untilSynced(second.copy);
+    await update(second.notes, "1", { text: "newer" });
+    await untilSynced(second.copy);
+    const { items } = await office.maps.conflicts(`${prefix}1`);
+    assert.deepEqual([(await second.read()).text, ...items.map(({ value }) => value)], ["newer", "too long"]);
+  });
+
+  test("a save keeps an own conflict that a slow repeat has made later than its winner", async (context) => {
+    const prefix = `${uuid()}/`;
+    const [first, office] = cluster.urls.map((nodes) => new Grapevine({ nodes }));
+    await office.maps.put(`${prefix}1`, { text: "old" });
+    await cluster.heal();
+    const open = (/** @type {number} */ node) => openDevice(context, addressOf(cluster.urls[node]), { prefix, name: prefix });
+    const [before, bob] = [await open(0), await openDevice(context, addressOf(cluster.urls[0]), { prefix })];
+    const form = bob.notes.form(await bob.read());
+    await cluster.cut("node-1");
+    await update(before.notes, "1", { text: "ann" });
+    await untilSynced(before.copy);
+    await later();
+    await form.save({ text: "bob" });
+    await untilSynced(bob.copy);
+    await untilSynced(before.copy);
+    assert.equal((await before.read()).text, "bob");
+    before.copy.close();
+
+    // A node takes the time that a request is on its way for a slow clock.
+    const realFetch = fetch;
+    context.mock.method(globalThis, "fetch", (/** @type {string} */ url, /** @type {RequestInit} */ init) => {
+      const { edits } = JSON.parse(String(init?.body ?? "{}"));
+      const isRepeat = edits?.[0]?.patch?.text === "ann";
+      return realFetch(url, isRepeat ? { ...init, body: JSON.stringify({ now: Date.now() - 60_000, edits }) } : init);
+    });
+    const after = await open(1);
+    await update(after.notes, "1", { text: "ann again" });
+    await untilSynced(after.copy);
+    await cluster.heal();
+    const { items } = await first.maps.conflicts(`${prefix}1`);
+    assert.equal((await first.maps.get(`${prefix}1`))?.text, "ann again");
+    assert.ok(
+      items.some(({ value }) => value === "ann"),
+      JSON.stringify(items),
+    );
+  });
+
+  test("the correction of a refused text in a diverged record erases no unseen text", async (context) => {
+    const { copy, notes, read, prefix, office, texts } = await divergedCopy(context);
     await office.schemas.put(prefix, { properties: { text: { maxLength: 6 } } });
     await update(notes, "1", { text: "too long" });
     await untilSynced(copy);
@@ -154,44 +221,44 @@ describe("without a layout", () => {
 
   for (const [kind, parts] of Object.entries({ object: { a: "old" }, text: "old", nothing: null }))
     test(`a correction in an object that has replaced ${kind} erases no unseen text`, async (context) => {
-      const { copy, prefix, office, values } = await combiningCopy(context);
+      const { copy, prefix, office, values } = await divergedCopy(context);
       const records = copy.collection(prefix);
       await office.maps.patch(`${prefix}1`, { parts });
       await office.schemas.put(prefix, { properties: { parts: { properties: { b: { maxLength: 6 } } } } });
       await untilSynced(copy);
       await update(records, "1", { parts: { b: "too long" } });
       await untilSynced(copy);
-      await office.maps.patch(`${prefix}1`, { parts: { $replace: { b: "office", c: "seen" } } });
+      await office.maps.patch(`${prefix}1`, { parts: { $replace: { b: "office", c: "unseen" } } });
       await untilSynced(copy);
-      assert.deepEqual((await records.get("1"))?.parts, { b: "too long", c: "seen" });
+      assert.deepEqual((await records.get("1"))?.parts, { b: "too long" });
       await later();
       await update(records, "1", { parts: { b: "ann", c: "ann" } });
-      assert.deepEqual(await values("parts"), [{ b: "ann", c: "ann" }, "office"]);
+      assert.deepEqual(await values("parts"), [{ b: "ann", c: "ann" }, "office", "unseen"]);
     });
 
-  test("a new object in a combined record erases no text behind a refused one", async (context) => {
-    const { copy, prefix, office, values } = await combiningCopy(context);
+  test("a new object in a diverged record erases no text behind a refused one", async (context) => {
+    const { copy, prefix, office, values } = await divergedCopy(context);
     const records = copy.collection(prefix);
     await office.schemas.put(prefix, { properties: { parts: { properties: { b: { maxLength: 6 } } } } });
     await update(records, "1", { parts: { b: "too long" } });
     await untilSynced(copy);
     await office.maps.patch(`${prefix}1`, { parts: { b: "office" } });
-    await office.maps.patch(`${prefix}1`, { parts: { a: "seen" } });
+    await office.maps.patch(`${prefix}1`, { parts: { a: "unseen" } });
     await untilSynced(copy);
     await later();
     await update(records, "1", { parts: { $replace: { b: "ann" } } });
     // One write has one version. It is older than `a`, so that member stays too.
-    assert.deepEqual(await values("parts"), [{ a: "seen", b: "ann" }, "office"]);
+    assert.deepEqual(await values("parts"), [{ a: "unseen", b: "ann" }, "office"]);
   });
 
-  test("a new object in a combined record erases no earlier text of the second node", async (context) => {
-    const patches = { earlier: { parts: { a: "seen", b: "office" } }, later: { parts: { b: "first" } } };
-    const { copy, prefix, values } = await combiningCopy(context, patches);
+  test("a new object in a diverged record erases no earlier text of the second node", async (context) => {
+    const patches = { earlier: { parts: { a: "unseen", b: "office" } }, later: { parts: { b: "first" } } };
+    const { copy, prefix, values } = await divergedCopy(context, patches);
     const records = copy.collection(prefix);
     await untilSynced(copy);
-    assert.deepEqual((await records.get("1"))?.parts, { a: "seen", b: "first" });
+    assert.deepEqual((await records.get("1"))?.parts, { b: "first" });
     await update(records, "1", { parts: { $replace: { b: "ann" } } });
-    assert.deepEqual(await values("parts"), [{ a: "seen", b: "ann" }, "office"]);
+    assert.deepEqual(await values("parts"), [{ a: "unseen", b: "ann" }, "office"]);
   });
 
   for (const count of [4, 1_003])
@@ -250,7 +317,7 @@ for (const hasLayout of [false, true])
 
     run("forget", doomed.name);
     await until(async () => (await untilSynced(copy, 60)) && copy.state.setAside, "the loss is known", 60);
-    for (const { seq } of await copy.setAside()) await copy.resend(seq);
+    await retrySetAside(copy);
     await untilSynced(copy);
     assert.deepEqual([copy.state.isBehind, await contents(copy)], [false, expected]);
   });

@@ -79,25 +79,37 @@ export class Playground {
   #url = "";
   /** Needed once the cluster has access tokens. @type {Record<string, string>} */
   headers = {};
-  close = async () => {};
+  #directory = "";
+  #stop = async () => {};
 
   /** @param {string[]} settings */
   static async start(...settings) {
     const playground = new Playground();
-    const directory = await mkdtemp(join(tmpdir(), "grapevine-"));
+    playground.#directory = await mkdtemp(join(tmpdir(), "grapevine-"));
+    await playground.restart(...settings);
+    return playground;
+  }
+
+  /** Starts the nodes with their data and these settings. @param {string[]} settings */
+  async restart(...settings) {
+    await this.#stop();
+    const urlFile = join(this.#directory, "playground.url");
+    await rm(urlFile, { force: true });
     const ports = ["--http-port", "0", "--peer-port", "0", "--redis-port", "0"];
-    const started = spawn(program, ["dev", "--empty", "--data", directory, ...ports, ...settings], { stdio: "ignore" });
+    const started = spawn(program, ["dev", "--empty", "--data", this.#directory, ...ports, ...settings], { stdio: "ignore" });
     const exited = once(started, "exit");
     process.once("exit", () => started.kill("SIGKILL"));
-    playground.close = async () => {
+    this.#stop = async () => {
       started.kill("SIGKILL");
       await exited;
-      await rm(directory, { recursive: true, force: true });
     };
-    const readUrl = () => readFile(join(directory, "playground.url"), "utf8").catch(() => "");
-    playground.#url = await until(readUrl, "the playground is ready", 60);
-    await playground.heal();
-    return playground;
+    this.#url = await until(() => readFile(urlFile, "utf8").catch(() => ""), "the playground is ready", 60);
+    await this.heal();
+  }
+
+  async close() {
+    await this.#stop();
+    await rm(this.#directory, { recursive: true, force: true });
   }
 
   /** @param {string} name */

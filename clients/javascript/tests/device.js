@@ -20,7 +20,7 @@ export async function openDevice(context, node, { token, isOffline, ...options }
   const client = new Grapevine({ nodes: link.url, token, rounds: 1, timeoutMs: 60_000 });
   const copy = await LocalCopy.open(client, { name: uuid(), collections: ["maps", "counters"], ...options });
   context.after(() => copy.close());
-  if (!isOffline) await copy.sync();
+  if (!isOffline && !options.downloadAfter) await copy.sync();
   /** @type {Collection<Note>} */
   const notes = copy.collection(typeof options.prefix === "string" ? options.prefix : "");
   const ids = async () => (await notes.list()).map(({ _id }) => _id);
@@ -52,6 +52,16 @@ export async function remove(records, id) {
 /** Edits an entity as a person who sees what the copy has. @param {LocalCopy} copy @param {import("../src/client.js").Edit} edit */
 export async function editCurrent(copy, edit) {
   await copy.edit(edit, /** @type {{}} */ (await copy.get(edit.collection, edit.key)));
+}
+
+/** @param {LocalCopy} copy */
+export async function setAside(copy) {
+  return (await copy.pending()).filter(({ state }) => state === "set_aside");
+}
+
+/** @param {LocalCopy} copy */
+export async function retrySetAside(copy) {
+  for (const change of await setAside(copy)) await copy.retry(change);
 }
 
 /** Returns the kind of each refusal. @param {LocalCopy} copy */

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { attachmentsOf, Grapevine, uuid } from "../src/client.js";
 import { Cluster, Playground, program, until } from "./cluster.js";
-import { openDevice, untilSynced, update } from "./device.js";
+import { openDevice, setAside, untilSynced, update } from "./device.js";
 
 /** @import { TestContext } from "node:test" */
 /** @import { Attachment, Collection, CopyOptions } from "../src/client.js" */
@@ -55,7 +55,7 @@ test("a reassigned order moves by itself, and an offline edit and a photo still 
   const order = await blue.orders.get("1");
   assert.equal(order?.note, 1);
   assert.equal(await (await blue.orders.file(attachmentsOf(order?.photos)[0]).blob()).text(), "photo");
-  assert.deepEqual([await away.ids(), await away.copy.setAside()], [["site"], []]);
+  assert.deepEqual([await away.ids(), await setAside(away.copy)], [["site"], []]);
 });
 
 test("edits of an order that has left are delivered, and show no part of it", async (t) => {
@@ -73,7 +73,7 @@ test("edits of an order that has left are delivered, and show no part of it", as
   link.set("open");
   await untilSynced(copy);
   assert.deepEqual(await office.maps.get(key), { team: "blue", note: 1, hours: 2, site: { floor: 1, room: 3 } });
-  assert.deepEqual([await ids(), await copy.setAside()], [[], []]);
+  assert.deepEqual([await ids(), await setAside(copy)], [[], []]);
 });
 
 test("a node that is behind takes no order away, and leaves no wrong one", async (t) => {
@@ -100,7 +100,7 @@ test("a node that is behind takes no order away, and leaves no wrong one", async
   );
   await cluster.heal();
   await until(async () => (await untilSynced(copy)) && !copy.state.isBehind, "the node has caught up");
-  assert.deepEqual([await ids(), await copy.setAside()], [["arrived"], []]);
+  assert.deepEqual([await ids(), await setAside(copy)], [["arrived"], []]);
 });
 
 test("a restore sets aside the orders that it has lost, but not those that have left", async (t) => {
@@ -122,7 +122,7 @@ test("a restore sets aside the orders that it has lost, but not those that have 
   await new Grapevine({ nodes: node.url }).maps.patch("left", { team: "blue" });
   link.set("open");
   await untilSynced(copy, 60);
-  assert.deepEqual([await ids(), (await copy.setAside()).map(({ edit }) => edit.key).sort()], [[], ["lost", "older"]]);
+  assert.deepEqual([await ids(), (await setAside(copy)).map(({ key }) => key).sort()], [[], ["lost", "older"]]);
 });
 
 test("the rows of an old filter do not count, and are deleted after 30 days", async (t) => {
@@ -211,5 +211,5 @@ for (const seed of (process.env.SEEDS ?? "1").split(",").map(Number))
         await untilSynced(copy);
       }
     }
-    assert.deepEqual(await tabs[0].copy.setAside(), []);
+    assert.deepEqual(await setAside(tabs[0].copy), []);
   });

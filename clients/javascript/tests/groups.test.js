@@ -96,7 +96,7 @@ test("a refused group stays on its records, and is corrected or discarded whole"
     assert.deepEqual([reasons, await stored("old")], [Array(2).fill([`${prefix}new`, false]), "old"]);
   };
   await refuse();
-  await notes.discard("old");
+  await notes.discard("old", { with: [`${prefix}new`] });
   assert.deepEqual([await ids(), await moves.get()], [["old"], 0]);
   await refuse();
   await update(notes, "new", { text: "moved" });
@@ -116,7 +116,7 @@ test("a batch that is discarded takes no other batch of the same record with it"
     });
   link.set("open");
   await untilSynced(copy);
-  await notes.discard("1");
+  await notes.discard("1", { with: [`${prefix}old`] });
   await copy.sync();
   assert.deepEqual([await ids(), await moves.get(), await copy.pending()], [["0", "2", "old"], 2, []]);
 });
@@ -128,7 +128,7 @@ test("a group is dropped whole, and no count is joined with it", async (t) => {
   await moves.increment(10);
   await move(`${prefix}new`);
   await moves.increment(100);
-  await copy.discard((await copy.pending())[2]);
+  await copy.discard((await copy.pending())[2], { with: [`${prefix}old`] });
   assert.deepEqual([await ids(), await moves.get()], [["old"], 110]);
 });
 
@@ -146,7 +146,7 @@ test("after a lost response, a group counts once, and a refusal says that it may
   await untilSynced(copy);
   const [refused, ...others] = await copy.pending();
   assert.deepEqual([refused.refusal?.mayHaveArrived, others.length], [true, 2]);
-  await copy.discard(refused);
+  await copy.discard(refused, { with: ["forbidden/1"] });
   losses = 1;
   await move(`${prefix}new`);
   await untilSynced(copy);

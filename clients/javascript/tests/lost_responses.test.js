@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
-import { Playground, until } from "./cluster.js";
+import { later, Playground, until } from "./cluster.js";
 import { editCurrent, refusals } from "./device.js";
 import { COLLECTIONS, Dictionary, plainValue, seededChoice } from "./dictionary.js";
 
@@ -167,6 +167,18 @@ for (const layout of [[], ["--replication-factor", "2"]])
       await finish(histories.map(({ device }) => device));
     });
 
+    /** Returns a key that the first two nodes store, so that each can apply an edit while the first is cut off. */
+    async function sharedKey() {
+      const client = new Grapevine({ nodes: cluster.urls[0] });
+      for (;;) {
+        const key = uuid();
+        if (!layout.length) return key;
+        /** @type {import("../src/api.js").KeyLocation} */
+        const { replicas } = await client.request("GET", "/v1/cluster/locate", { query: { key } });
+        if (replicas.every(({ name }) => name !== "node-3")) return key;
+      }
+    }
+
     test("an edit follows its predecessors from earlier requests", { skip: layout.length > 0 }, async () => {
       const device = new Device("maps");
       await device.reload();
@@ -175,6 +187,73 @@ for (const layout of [[], ["--replication-factor", "2"]])
       await device.reload();
       await device.edit({ op: "delete" });
       await finish([device]);
+    });
+
+    test("an edit that two nodes have applied is one conflict if it loses", { skip: layout.length > 0 }, async () => {
+      const [first, second] = cluster.urls.map((url) => new Grapevine({ nodes: url }));
+      for (const collection of ["contacts", "maps"]) {
+        const key = uuid();
+        const path = `/v1/${collection}/${key}`;
+        await first.request("PUT", path, { json: { name: "Hedy Lamarr", title: "Inventor" } });
+        await cluster.heal();
+        await cluster.cut("node-1");
+        const edit = { id: uuid(), at: Date.now() - 60_000, collection, key, op: "patch", patch: { title: "Actress" } };
+        for (const node of [first, second]) await node.request("POST", "/v1/merge", { json: { now: Date.now(), edits: [edit] } });
+        await cluster.heal();
+        /** @type {{ items: { value: string }[] }} */
+        const { items } = await second.request("GET", `${path}/conflicts`);
+        assert.deepEqual(
+          items.map(({ value }) => value),
+          ["Actress"],
+        );
+      }
+    });
+
+    test("choosing a value keeps the conflict of an edit that two nodes have applied", async () => {
+      const [first, second] = cluster.urls.map((nodes) => new Grapevine({ nodes }));
+      const key = await sharedKey();
+      await second.maps.put(key, { title: "Pump" });
+      const [{ version }] = (await second.maps.list({ prefix: key })).items;
+      await cluster.heal();
+      await cluster.cut("node-1");
+      const sites = [{ $replace: { a: "ann" } }, { $replace: { a: "bob", b: "bob" } }, { b: "cy" }];
+      for (const [index, site] of sites.entries()) {
+        await later();
+        const edit = { id: uuid(), at: 0, collection: "maps", key, op: "patch", patch: { site }, version };
+        for (const node of index === 1 ? [first, second] : [second])
+          await node.request("POST", "/v1/merge", { json: { now: 0, edits: [edit] } });
+      }
+      await cluster.heal();
+      const { items } = await second.maps.conflicts(key);
+      await second.maps.choose(key, items.find(({ value }) => JSON.stringify(value).includes("ann"))?.id ?? assert.fail());
+      await cluster.heal();
+      for (const { maps } of [first, second])
+        assert.deepEqual(
+          (await maps.conflicts(key)).items.map(({ value }) => value),
+          [{ a: "bob", b: "bob" }],
+        );
+    });
+
+    test("a deletion that two nodes have applied takes no field of the record that replaces it", async () => {
+      const [first, second] = cluster.urls.map((nodes) => new Grapevine({ nodes }));
+      const key = await sharedKey();
+      const readVersion = async () => (await second.maps.list({ prefix: key })).items[0].version;
+      /** @param {Grapevine} node @param {object} edit */
+      const merge = (node, edit) =>
+        node.request("POST", "/v1/merge", { json: { now: 0, edits: [{ at: 0, collection: "maps", key, ...edit }] } });
+      await second.maps.put(key, { title: "old" });
+      await cluster.heal();
+      await cluster.cut("node-1");
+      // The first node lacks this write, so its copy of the deletion leaves a cancellation.
+      await second.maps.patch(key, { text: "old" });
+      const deletion = { id: uuid(), op: "delete", version: await readVersion() };
+      for (const node of [first, second]) await merge(node, deletion);
+      await second.maps.put(key, { title: "new", text: "a" });
+      const version = await readVersion();
+      await cluster.heal();
+      await merge(second, { id: uuid(), op: "patch", patch: { text: "b" }, creates: [], version });
+      await cluster.heal();
+      assert.deepEqual(await second.maps.get(key), { title: "new", text: "b" });
     });
 
     test("a plain HTTP client can send its edits again, to any node", async () => {

@@ -61,9 +61,10 @@ class Device {
   /** @type {LocalCopy} */
   copy = /** @type {any} */ (undefined);
 
-  /** @param {string} prefix */
-  constructor(prefix) {
+  /** @param {string} prefix @param {string[]} log */
+  constructor(prefix, log) {
     this.prefix = prefix;
+    this.log = log;
     devices.set(this.name, this);
   }
 
@@ -89,6 +90,7 @@ class Device {
     for (const { group, follows, ...edit } of pathname === "/v1/merge" ? JSON.parse(String(request.body)).edits : []) {
       const json = JSON.stringify(edit);
       if ((this.inDoubt.get(edit.id) ?? json) !== json) this.changedEdits.push(json);
+      this.log.push(`    node ${this.node} gets ${json}`);
       if (isLost) this.inDoubt.set(edit.id, json);
     }
     const response = await realFetch(cluster.urls[this.node] + pathname + search, request);
@@ -99,7 +101,9 @@ class Device {
 
 class History {
   prefix = `${uuid()}/`;
-  devices = [0, 1, 2].map(() => new Device(this.prefix));
+  /** @type {string[]} */
+  log = [];
+  devices = [0, 1, 2].map(() => new Device(this.prefix, this.log));
   step = 0;
   /** The values that must not be lost. @type {Map<string, { device: Device, path: string, step: number }>} */
   typed = new Map();
@@ -107,8 +111,6 @@ class History {
   counts = [];
   /** @type {import("../src/client.js").Attachment[]} */
   photos = [];
-  /** @type {string[]} */
-  log = [];
 
   /** @param {number} seed */
   constructor(seed) {
@@ -187,7 +189,8 @@ class History {
       device.fault = "none";
       await untilSynced(device.copy, 60);
       await device.copy.flush();
-      pending.push(...(await device.copy.pending()));
+      // Each value of a deleted record must be a conflict too, so these copies do not count.
+      pending.push(...(await device.copy.pending()).filter(({ refusal }) => refusal?.kind !== "deleted"));
       assert.deepEqual(device.changedEdits, [], "an edit that may have arrived never changes");
     }
     assert.deepEqual(
@@ -268,7 +271,8 @@ const ACTIONS = {
     async (history, device) => {
       const [from, to] = [await history.pickRecord(device), await history.pickRecord(device)];
       const [photo] = attachmentsOf(from?.photos);
-      if (!photo || !to) return;
+      // Somebody may have dismissed the conflict with its name, and only the name is tracked.
+      if (!photo?.name || !to) return;
       await device.records.detach(from._id, "photos", photo);
       history.type(device, [to._id, "photos"], photo.name);
       await device.records.form(to).save({ photos: { [uuid()]: photo } });
@@ -291,12 +295,17 @@ const ACTIONS = {
       const change = history.choose(pending.filter(({ refusal }) => refusal));
       if (!change) return;
       const groups = change.edits.flatMap(({ group }) => group ?? []);
-      for (const edit of pending.flatMap(({ edits }) => edits)) {
+      const keys = [];
+      // A record that is set aside is only a copy. The values of other people must stay conflicts.
+      if (change.state === "set_aside")
+        history.end(valuesIn(change).filter((value) => history.typed.get(value)?.device === device));
+      for (const edit of change.state === "set_aside" ? [] : pending.flatMap(({ edits }) => edits)) {
         if (!change.edits.includes(edit) && !groups.includes(edit.group ?? "")) continue;
         history.end(edit);
+        keys.push(edit.key);
         history.counts = history.counts.map((isDiscarded, index) => isDiscarded || digitsOf(edit.by ?? 0)[index] > 0);
       }
-      await device.copy.discard(change);
+      await device.copy.discard(change, { with: keys });
     },
   ],
   resolve: [
@@ -305,6 +314,7 @@ const ACTIONS = {
       const conflict = history.choose(await records.conflicts().catch(() => []));
       const side = history.choose(/** @type {("shown" | "other")[]} */ (["shown", "other"]));
       if (!conflict) return;
+      history.log.push(`  keeps ${side} of ${JSON.stringify(conflict)}`);
       history.end(conflict[side === "shown" ? "other" : "shown"]);
       await records.resolve(conflict, side).catch(() => {});
     },

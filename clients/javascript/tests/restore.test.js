@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Grapevine } from "../src/client.js";
 import { Cluster, program } from "./cluster.js";
-import { openDevice, untilSynced, update } from "./device.js";
+import { openDevice, setAside, untilSynced, update } from "./device.js";
 
 test("records that a restore has lost are set aside, and can be sent again", async (context) => {
   const cluster = await Cluster.start(1);
@@ -44,14 +44,14 @@ test("records that a restore has lost are set aside, and can be sent again", asy
   link.set("open");
   await untilSynced(copy, 60);
 
-  const setAside = await copy.setAside();
-  const keys = setAside.map(({ edit }) => edit.key).sort();
+  const lost = await setAside(copy);
+  const keys = lost.map(({ key }) => key).sort();
   assert.deepEqual(keys, ["ada", "diverged", "edited", "joan", "lost", "older", "set", "unwanted", "value"]);
   assert.deepEqual(await ids(), ["diverged", "newer", "older", "same"]);
   const wider = await openDevice(context, node, { name: "narrow" });
-  assert.equal((await wider.copy.setAside()).length, 1, "a new prefix notices the loss too");
+  assert.equal((await setAside(wider.copy)).length, 1, "a new prefix notices the loss too");
 
-  for (const { seq, edit } of setAside) await (edit.key === "unwanted" ? copy.forget(seq) : copy.resend(seq));
+  for (const change of lost) await (change.key === "unwanted" ? copy.discard(change) : copy.retry(change));
   await copy.sync();
   assert.deepEqual([await copy.pending(), copy.state.setAside], [[], 0]);
   const device = { text: "device", title: null };

@@ -6,7 +6,7 @@ import { attachmentsOf, Grapevine, uuid } from "../src/client.js";
 import { applyEdits } from "../src/copy/edits.js";
 import { versionAt } from "../src/copy/versions.js";
 import { Cluster, later, Playground, program, until } from "./cluster.js";
-import { openDevice, refusals, untilSynced, update } from "./device.js";
+import { openDevice, refusals, retrySetAside, untilSynced, update } from "./device.js";
 
 /** @import { TestContext } from "node:test" */
 
@@ -255,7 +255,7 @@ test("a till repeats the counts that died with its shop, and guesses none", asyn
   execFileSync(program, ["cluster", "forget", shop.name, "--node", hub.url], { stdio: "pipe" });
   client.addNode(hub.url);
   await until(async () => (await untilSynced(copy, 60)) && !copy.state.isBehind, "the loss is known", 60);
-  for (const { seq } of await copy.setAside()) await copy.resend(seq);
+  await retrySetAside(copy);
   await copy.sync();
   for (const [key, value] of Object.entries({ tea: 97, jam: 95 }))
     assert.deepEqual([(await counters.get(key)).value, await copy.counter(key).get()], [value, value]);
@@ -300,19 +300,19 @@ test("creating a record again that has left the filter erases nothing", async (t
 });
 
 test("discarding a group keeps the later work on its other records", async (t) => {
-  const { ann, setSchema, stored } = await newTeam(t);
+  const { ann, prefix, setSchema, stored } = await newTeam(t);
   await setSchema(EMAIL);
   const [first, second] = (await ann.orders.list()).map((order) => ann.orders.form(order));
   await ann.copy.batch((batch) => [batch.save(first, { status: "done" }), batch.save(second, { email: "bad" })]);
   await ann.connect();
   await first.save({ status: "review", text: "report" });
-  await ann.orders.discard("2");
+  await ann.orders.discard("2", { with: [`${prefix}1`] });
   await ann.connect();
   assert.deepEqual(await stored(), { status: "review", text: "report" });
 });
 
 test("the refusal of a group that was discarded during its request stops no later work", async (t) => {
-  const { ann, setSchema, stored } = await newTeam(t);
+  const { ann, prefix, setSchema, stored } = await newTeam(t);
   await setSchema(EMAIL);
   const [first, second] = (await ann.orders.list()).map((order) => ann.orders.form(order));
   await ann.copy.batch((batch) => [batch.save(first, { status: "done" }), batch.save(second, { email: "bad" })]);
@@ -322,7 +322,7 @@ test("the refusal of a group that was discarded during its request stops no late
   const realFetch = fetch;
   t.mock.method(globalThis, "fetch", async (/** @type {URL} */ url, /** @type {RequestInit} */ init = {}) => {
     if (!syncs.length && (await new Response(init.body).text()).includes("report")) {
-      await ann.orders.discard("2");
+      await ann.orders.discard("2", { with: [`${prefix}1`] });
       syncs.push(ann.copy.sync());
     }
     return realFetch(url, init);

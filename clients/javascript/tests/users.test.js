@@ -1,17 +1,17 @@
 // A copy and its waiting edits belong to one user.
 import assert from "node:assert/strict";
-import { generateKeyPairSync, sign } from "node:crypto";
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import * as Y from "yjs";
 import { Grapevine, uuid } from "../src/client.js";
+import { openRegistry } from "../src/copy/app/accounts.js";
 import { openDatabase } from "../src/copy/database.js";
 import { indexedDbStorage as storage } from "../src/copy/storage/indexed_db.js";
-import { Cluster, until } from "./cluster.js";
+import { YjsProvider } from "../src/yjs.js";
+import { Cluster, later, until } from "./cluster.js";
 import { openDevice, untilSynced, update } from "./device.js";
+import { signJwt, trustLogin } from "./login.js";
 
-const ISSUER = "https://login.example";
-const { publicKey, privateKey } = generateKeyPairSync("ed25519");
 /** @type {Cluster} */
 let cluster;
 /** @type {Grapevine} */
@@ -25,13 +25,9 @@ before(async () => {
   admin = new Grapevine({ nodes: node.url });
   admin.token = (await admin.tokens.createFirst()).token;
   for (const key of ["users/ann/1", "users/bob/1", "teams/team/1"]) await admin.maps.put(key, { text: "x" });
-  const keys = join(cluster.directory, "keys.json");
-  await writeFile(keys, JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1", alg: "EdDSA" }] }));
   await node.kill();
   await node.start([
-    `--jwt-issuer=${ISSUER}`,
-    "--jwt-audience=app",
-    `--jwt-keys=${keys}`,
+    ...(await trustLogin(join(cluster.directory, "keys.json"))),
     "--jwt-write=users/{sub}/",
     "--jwt-write=crews/{teams}/",
     "--jwt-read=teams/{teams}/",
@@ -41,11 +37,7 @@ after(() => cluster.close());
 
 /** @param {string} sub @param {string[]} [teams] */
 async function jwt(sub, teams = []) {
-  const claims = { iss: ISSUER, aud: "app", sub, teams, jti: uuid(), exp: Math.floor(Date.now() / 1_000) + 600 };
-  const text = [{ alg: "EdDSA", kid: "1" }, claims]
-    .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
-    .join(".");
-  return `${text}.${sign(null, Buffer.from(text), privateKey).toString("base64url")}`;
+  return signJwt(sub, { teams });
 }
 
 /** @param {string} user @param {string[]} [teams] */
@@ -58,6 +50,28 @@ async function named(user, teams = [], name = user) {
   const { token } = await admin.request("POST", "/v1/tokens", { json: { name, rights } });
   return token;
 }
+
+test("a field keeps Ann's last keys at her sign-out, and neither shows them to Bob nor takes his", async (context) => {
+  const ann = await jwt("ann");
+  const { copy, client, notes, link, read } = await openDevice(context, node, { token: ann });
+  const key = `users/ann/${uuid()}`;
+  await notes.create(key, { text: "" });
+  await copy.sync();
+  link.set("partitioned");
+  const field = notes.field(await read(key), "text");
+  context.after(field.subscribe(() => {}));
+  for (const text of ["s", "se", "secret"]) field.set(text);
+  await copy.clear();
+  client.token = await jwt("bob");
+  await copy.pending();
+  field.set("Bob's");
+  assert.deepEqual(field.getSnapshot(), { value: undefined, isSaving: false });
+  client.token = ann;
+  link.set("open");
+  await untilSynced(copy);
+  assert.equal((await read(key)).text, "secret");
+  await admin.maps.delete(key);
+});
 
 /** @type {Record<string, typeof jwt>} */
 const KINDS = { jwt, named, namesakes: (user) => named(user, [], "app"), unnamed: (user) => named(user, [], "") };
@@ -80,7 +94,7 @@ for (const [kind, tokenOf] of Object.entries(KINDS))
     link.set("open");
     client.token = bob;
     await copy.sync();
-    assert.deepEqual([await ids(), await copy.pending(), await copy.setAside()], [["users/bob/1"], [], []]);
+    assert.deepEqual([await ids(), await copy.pending()], [["users/bob/1"], []]);
     assert.deepEqual([live.getSnapshot().map(({ _id }) => _id), paused.getSnapshot()], [["users/bob/1"], []]);
     await assert.rejects(notes.form(draft).save({ text: "late" }), /another user/);
     client.token = await tokenOf("ann");
@@ -97,7 +111,7 @@ for (const tokenOf of [jwt, named])
     for (const teams of [["team"], [], ["team"], []]) {
       client.token = await tokenOf("ann", teams);
       await copy.sync();
-      assert.deepEqual([await ids(), await copy.setAside()], [[...teams.map((team) => `teams/${team}/1`), "users/ann/1"], []]);
+      assert.deepEqual([await ids(), await copy.pending()], [[...teams.map((team) => `teams/${team}/1`), "users/ann/1"], []]);
     }
     const offline = await openDevice(context, node, { name, token: client.token, isOffline: true });
     assert.deepEqual(await offline.ids(), ["users/ann/1"]);
@@ -260,4 +274,128 @@ test("the records of a former team leave the disk, and its waiting edits stay li
   client.token = await jwt("dee", ["red"]);
   await copy.sync();
   assert.deepEqual(await ids(), ["crews/red/1"]);
+});
+
+test("a record under a forbidden prefix shows as refused", async (context) => {
+  const { copy, notes } = await openDevice(context, node, { token: await jwt("cleo") });
+  await notes.create("users/bob/new", { text: "mine" });
+  await copy.sync();
+  assert.deepEqual(
+    (await notes.list()).map(({ text, _state }) => [text, _state]),
+    [["mine", "refused"]],
+  );
+});
+
+test("a right to one more prefix downloads only that prefix", async (context) => {
+  for (const key of ["users/dina/1", "users/dina/2", "teams/new/1"]) await admin.maps.put(key, { text: "old" });
+  const { copy, client, ids } = await openDevice(context, node, { token: await jwt("dina", ["team"]) });
+  /** @type {string[]} */
+  const downloaded = [];
+  const realFetch = fetch;
+  context.mock.method(globalThis, "fetch", async (/** @type {URL} */ url, /** @type {RequestInit} */ init) => {
+    const response = await realFetch(url, init);
+    if (String(url).includes("/v1/changes")) downloaded.push(await response.clone().text());
+    return response;
+  });
+  for (const teams of [["team", "empty"], ["new"], ["new", "team"]]) {
+    client.token = await jwt("dina", teams);
+    await copy.sync();
+  }
+  await admin.maps.put("teams/new/2", { text: "later" });
+  await copy.sync();
+  assert.deepEqual(await ids(), ["teams/new/1", "teams/new/2", "teams/team/1", "users/dina/1", "users/dina/2"]);
+  assert.match(String(downloaded), /teams\/new\/1/);
+  assert.doesNotMatch(String(downloaded), /users\/dina\//);
+});
+
+test("what was typed during a short sign-out is stored without another key press", async (context) => {
+  context.mock.method(console, "error", () => {});
+  const { copy, client } = await openDevice(context, node, { token: await jwt("edna") });
+  const doc = new Y.Doc();
+  const provider = new YjsProvider(copy, "users/edna/note/", doc, { sendDelayMs: 0 });
+  await provider.whenLoaded;
+  client.token = "";
+  doc.getText().insert(0, "typed");
+  await assert.rejects(provider.whenStored(), { kind: "signed-out" });
+  client.token = await jwt("edna");
+  await until(async () => (await admin.maps.list({ prefix: "users/edna/note/" })).items.length, "the text is stored");
+});
+
+/** Does what a browser does when a person clears the data of the site. @param {string} name */
+async function clearStorage(name) {
+  for (const open of [openDatabase, openRegistry]) await (await open(name, storage)).delete();
+}
+
+test("after the storage was cleared, a copy says so, and downloads only with a new token", async (context) => {
+  const name = uuid();
+  const { copy, client, notes, ids } = await openDevice(context, node, { name, token: await jwt("bob") });
+  await clearStorage(name);
+  await until(() => copy.state.error?.kind === "storage-cleared", "the copy notices it");
+  await assert.rejects(notes.create("users/bob/2", { text: "x" }), { kind: "storage-cleared" });
+  await copy.sync().catch(() => {});
+  assert.deepEqual(await ids(), []);
+  client.token = await jwt("bob");
+  await copy.sync();
+  await update(notes, "users/bob/1", { text: "again" });
+  await copy.sync();
+  assert.deepEqual([await admin.maps.get("users/bob/1"), Boolean(copy.state.clearedAt)], [{ text: "again" }, true]);
+});
+
+test("after the storage was cleared, a read waits for the token function, and a sync repeats it", async (context) => {
+  context.mock.method(console, "error", () => {});
+  const name = uuid();
+  let login = () => jwt("bob");
+  const { copy, notes } = await openDevice(context, node, { name, token: () => login() });
+  /** @type {Promise<unknown> | undefined} */
+  let reading;
+  login = async () => {
+    reading ??= notes.get("users/bob/1");
+    await later();
+    return jwt("bob");
+  };
+  await clearStorage(name);
+  assert(await until(() => reading, "the record is read"));
+  login = () => Promise.reject(new Error("the login server is down"));
+  await clearStorage(name);
+  await until(() => copy.state.error?.kind === "storage-cleared", "the copy notices it");
+  assert.equal(await notes.get("users/bob/1"), undefined);
+  login = () => jwt("bob");
+  await copy.sync();
+  assert(await notes.get("users/bob/1"));
+});
+
+test("a write to a new prefix arrives although another tab goes on with the old rights", async (context) => {
+  const name = uuid();
+  const token = await jwt("fay");
+  const [tab, other] = [await openDevice(context, node, { name, token }), await openDevice(context, node, { name, token })];
+  const realFetch = fetch;
+  let hasWritten = false;
+  context.mock.method(globalThis, "fetch", async (/** @type {URL} */ url, /** @type {RequestInit} */ init) => {
+    const response = await realFetch(url, init);
+    if (!hasWritten && /v1.changes.*late/.test(String(url))) {
+      hasWritten = true;
+      await admin.maps.put("teams/late/1", { text: "x" });
+      await other.copy.sync();
+    }
+    return response;
+  });
+  tab.client.token = await jwt("fay", ["late"]);
+  await tab.copy.sync();
+  assert.deepEqual([hasWritten, await tab.ids()], [true, ["teams/late/1"]]);
+});
+
+test("after the storage was cleared, a copy asks its token function, but not after its deletion", async (context) => {
+  const name = uuid();
+  const token = context.mock.fn(() => jwt("bob"));
+  const [tab, other] = [await openDevice(context, node, { name, token }), await openDevice(context, node, { name, token })];
+  const callsBefore = token.mock.callCount();
+  await clearStorage(name);
+  for (const { copy, ids } of [tab, other])
+    await until(async () => copy.state.clearedAt && (await ids()).length === 1, "the record is back");
+  const calls = token.mock.callCount();
+  assert(calls >= callsBefore + 2, "each tab has asked");
+  await tab.copy.delete();
+  await until(async () => (await other.ids().catch(() => [])).length === 0, "the other tab is signed out");
+  await other.copy.sync().catch(() => {});
+  assert.deepEqual([await other.ids().catch(() => []), token.mock.callCount()], [[], calls]);
 });

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import * as Y from "yjs";
-import { uuid } from "../src/client.js";
+import { Grapevine, uuid } from "../src/client.js";
 import { YjsProvider } from "../src/yjs.js";
 import { Cluster, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, refusals, untilSynced } from "./device.js";
 
 /** @type {Cluster} */
 let cluster;
@@ -105,4 +105,196 @@ test("a refused text stays with its reason, and a record of another kind does no
   await client.schemas.put(prefix, {});
   await copy.sync();
   assert.equal(String((await openText(t, prefix)).text), "kept");
+});
+
+/** Returns the text that a new device shows. @param {import("node:test").TestContext} t @param {string} prefix */
+async function storedText(t, prefix) {
+  const { text, copy } = await openText(t, prefix);
+  copy.close();
+  return String(text);
+}
+
+/** @param {Awaited<ReturnType<typeof openText>>} device @param {string} state */
+const untilState = ({ provider, copy }, state) =>
+  until(async () => (await untilSynced(copy)) && provider.state === state, `the text is ${state}`);
+
+test("a new device has the text when it is loaded, so it inserts no second template", async (t) => {
+  const prefix = `${uuid()}/`;
+  const ann = await openText(t, prefix);
+  await ann.type("template");
+  await untilState(ann, "saved");
+  assert.equal(String((await openText(t, prefix, 0, { downloadAfter: new Promise(() => {}) })).text), "template");
+});
+
+/** @type {Record<string, (ann: Awaited<ReturnType<typeof openText>>, prefix: string) => Promise<unknown>>} */
+const GAPS = {
+  async "Ann discards a refused change"(ann, prefix) {
+    await ann.client.schemas.put(prefix, { required: ["title"] });
+    await ann.type("two ");
+    await untilState(ann, "refused");
+    for (const change of await ann.copy.pending()) await ann.copy.discard(change);
+    await ann.client.schemas.put(prefix, {});
+  },
+  async "Bob deletes the note"(ann, prefix) {
+    await ann.type("two ");
+    await untilState(ann, "saved");
+    for (const id of await ann.ids()) await ann.client.maps.delete(prefix + id);
+    await ann.copy.sync();
+  },
+  async "Bob deletes the note while Ann is offline"(ann, prefix) {
+    ann.link.set("partitioned");
+    const { maps } = new Grapevine({ nodes: cluster.nodes[0].url });
+    for (const id of await ann.ids()) await maps.delete(prefix + id);
+    await ann.type("two ");
+    ann.link.set("open");
+    await untilSynced(ann.copy);
+  },
+};
+
+for (const [event, makeGap] of Object.entries(GAPS))
+  test(`${event}: her typing is refused, survives a reload, and is stored whole by a retry`, async (t) => {
+    const prefix = `${uuid()}/`;
+    // This fills a segment, so the later typing is in another record.
+    const first = "one ".padStart(2_000);
+    const ann = await openText(t, prefix, 0, { name: prefix });
+    await ann.type(first);
+    await untilState(ann, "saved");
+    await makeGap(ann, prefix);
+    await ann.type("three");
+    await untilState(ann, "refused");
+    await ann.provider.whenStored();
+    assert.doesNotMatch(await storedText(t, prefix), /three/);
+    ann.copy.close();
+
+    const reloaded = await openText(t, prefix, 0, { name: prefix });
+    assert.deepEqual([String(reloaded.text), reloaded.provider.refusal?.kind], [`${first}two three`, "incomplete"]);
+    await reloaded.provider.retry();
+    await untilState(reloaded, "saved");
+    assert.equal(await storedText(t, prefix), `${first}two three`);
+  });
+
+test("a photo that is too large blocks no text once it is deleted", async (t) => {
+  t.mock.method(console, "error", () => {});
+  for (const bytes of [5_000_000, 7_000_000]) {
+    const prefix = `${uuid()}/`;
+    const ann = await openText(t, prefix);
+    const undo = new Y.UndoManager(ann.text);
+    await ann.type("before ");
+    await ann.type("x".repeat(bytes)).catch(() => {});
+    await untilSynced(ann.copy);
+    ann.text.delete(7, bytes);
+    await ann.type("after");
+    await untilState(ann, "saved");
+    assert.deepEqual([await storedText(t, prefix), undo.canUndo()], ["before after", true]);
+  }
+});
+
+for (const secret of ["SECRET", "SECRET".repeat(500)])
+  test(`a secret of ${secret.length} characters is never sent if it is deleted before a request`, async (t) => {
+    const prefix = `${uuid()}/`;
+    const ann = await openText(t, prefix, 0, {}, 600_000);
+    const undo = new Y.UndoManager(ann.text, { captureTimeout: 0 });
+    const requests = t.mock.method(globalThis, "fetch");
+    for (const keys of ["a ", secret, " b"]) await ann.type(keys);
+    ann.text.delete(2, secret.length);
+    await ann.type(" c");
+    await untilState(ann, "saved");
+    const edits = requests.mock.calls.flatMap((call) => JSON.parse(String(call.arguments[1]?.body ?? "{}")).edits ?? []);
+    const sent = edits.flatMap(({ fields, patch }) => Object.values(fields ?? patch)).map((text) => atob(text ?? ""));
+    assert.match(String(sent), /a /);
+    assert.doesNotMatch(String(sent), /SECRET/);
+    assert.equal(await storedText(t, prefix), "a  b c");
+    undo.undo();
+    undo.undo();
+    await ann.provider.whenStored();
+    await untilState(ann, "saved");
+    assert.equal(await storedText(t, prefix), `a ${secret} b`);
+  });
+
+test("a secret that another tab has typed is never sent either", async (t) => {
+  const prefix = `${uuid()}/`;
+  const options = { name: prefix, isOffline: true };
+  const [first, second] = [await openText(t, prefix, 0, options), await openText(t, prefix, 0, options)];
+  await first.type("a ");
+  await until(() => second.text.length, "the second tab has the text");
+  await second.type("SECRET");
+  await until(() => first.text.length > 2, "the first tab has the secret");
+  first.text.delete(2, 6);
+  await first.provider.whenStored();
+  first.link.set("open");
+  await untilState(first, "saved");
+  const { items } = await first.client.maps.list({ prefix });
+  assert.doesNotMatch(String(items.flatMap(({ fields }) => Object.values(fields).map((text) => atob(String(text))))), /SECRET/);
+  assert.equal(await storedText(t, prefix), "a ");
+});
+
+test("typing from before a reload is kept as refused if Bob has deleted the note", async (t) => {
+  const prefix = `${uuid()}/`;
+  const { maps } = new Grapevine({ nodes: cluster.nodes[0].url });
+  let ann = await openText(t, prefix, 0, { name: prefix });
+  await ann.type("one ".padStart(2_000));
+  await untilState(ann, "saved");
+  ann.link.set("partitioned");
+  for (const id of await ann.ids()) await maps.delete(prefix + id);
+  await ann.type("two");
+  for (const isOffline of [true, false]) {
+    ann.copy.close();
+    ann = await openText(t, prefix, 0, { name: prefix, isOffline });
+    ann.link.set("open");
+    await untilState(ann, "refused");
+    await ann.provider.whenStored();
+  }
+  assert.equal(String(ann.text).trim(), "one two");
+});
+
+for (const event of ["deletes", "compacts"])
+  test(`Bob ${event} a note after Ann has typed offline and closed it: her text stays`, async (t) => {
+    const prefix = `${uuid()}/`;
+    const { maps } = new Grapevine({ nodes: cluster.nodes[0].url });
+    const ann = await openText(t, prefix, 0, { name: prefix });
+    await ann.type("one ".padStart(2_000));
+    await untilState(ann, "saved");
+    ann.link.set("partitioned");
+    for (const { key, fields } of (await maps.list({ prefix })).items) {
+      if (event === "compacts") await maps.put(prefix + uuid(), fields);
+      await maps.delete(key);
+    }
+    await ann.type("two");
+    ann.copy.close();
+    const { copy } = await openDevice(t, cluster.nodes[0], { prefix, name: prefix });
+    assert.deepEqual(await refusals(copy), event === "deletes" ? ["deleted"] : []);
+    copy.close();
+
+    const reloaded = await openText(t, prefix, 0, { name: prefix });
+    const state = event === "deletes" ? "refused" : "saved";
+    assert.deepEqual([String(reloaded.text).trim(), reloaded.provider.state], ["one two", state]);
+    await reloaded.provider.retry();
+    await untilState(reloaded, "saved");
+    assert.deepEqual([(await storedText(t, prefix)).trim(), await reloaded.copy.pending()], ["one two", []]);
+  });
+
+test("a provider that is destroyed at once does not wait for ever", async (t) => {
+  const { copy } = await openDevice(t, cluster.nodes[0], { isOffline: true });
+  const provider = new YjsProvider(copy, "texts/", new Y.Doc());
+  provider.destroy();
+  await provider.whenLoaded;
+});
+
+test("a deletion during a compaction loses no other text", async (t) => {
+  const prefix = `${uuid()}/`;
+  const ann = await openText(t, prefix, 0, {}, 600_000);
+  const words = Array.from({ length: 33 }, (_, index) => String(index).padEnd(1_000, "."));
+  for (const word of words) await ann.type(word);
+  // The provider calls this when it has stored the compacted segment, and before it removes the sources.
+  const sync = ann.copy.sync.bind(ann.copy);
+  const deleteAndSync = async () => {
+    ann.text.delete(0, 1);
+    await ann.provider.whenStored();
+    await sync();
+  };
+  t.mock.method(ann.copy, "sync").mock.mockImplementationOnce(deleteAndSync);
+  await sync();
+  await until(async () => (await ann.ids()).length < 10, "the segments are compacted");
+  await untilState(ann, "saved");
+  assert.equal(await storedText(t, prefix), words.join("").slice(1));
 });

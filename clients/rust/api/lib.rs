@@ -42,7 +42,7 @@ pub use admin::cluster::{
 pub use admin::hints::{Hint, Hinted, HintsSummary};
 pub use admin::invitations::{
     InvitationDraft, InvitationInfo, InvitedNode, LeafScope, LockOutReport, NewInvitation,
-    ScopeBody,
+    ScopeBody, WritePrefixesBody, WritePrefixesReport,
 };
 pub use admin::layout::{
     ClusterLayout, KeyLocation, KeyReplica, LayoutBlock, MemberMoves, MemberPartitions,
@@ -70,7 +70,7 @@ pub use data::leases::{
     AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,
     UnbindBody, UnbindReport, Voter, Voters, VotersBody,
 };
-pub use data::live::{Change, ChangesPage, EntityClock, PathWrite};
+pub use data::live::{Change, ChangesPage, EntityClock, FolderAccess, PathWrite};
 pub use data::maps::{FieldNumber, MapEntry, MapPage};
 pub use data::offline::{
     EditBody, EditOptions, MergeBody, MergeResult, MergeResults, VERSION_HEADER, WinningEdit,

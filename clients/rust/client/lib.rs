@@ -80,7 +80,8 @@ pub use grapevine_api::{
     RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
     RejectedProperty, Replacement, RestoreResult, Route, RuleReport, SchemaEntry, SchemaError,
     ScopeBody, ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody,
-    UnbindReport, UserInfo, UsersReport, WinningEdit, WriteBody, WriteConcern,
+    UnbindReport, UserInfo, UsersReport, WinningEdit, WriteBody, WriteConcern, WritePrefixesBody,
+    WritePrefixesReport,
 };
 pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};

@@ -58,6 +58,12 @@ impl Observation {
         self.covers_seq(dot.replica.into(), dot.seq)
     }
 
+    /// Returns true if the reading itself had the write `dot`.
+    pub(crate) fn has_read_write(&self, dot: Dot) -> bool {
+        let last = self.context.get(&dot.replica.into());
+        last.is_some_and(|last| *last >= dot.seq)
+    }
+
     pub(crate) fn covers_seq(&self, origin: Origin, seq: Seq) -> bool {
         self.context.get(&origin).is_some_and(|last| *last >= seq)
             || self.dots.contains(&(origin, seq))

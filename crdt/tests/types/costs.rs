@@ -7,6 +7,7 @@ use grapevine_crdt::{Document, LwwMap, OrSet, Replica};
 use crate::{encode, sample::Folder};
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_delta_after_a_thousand_starts_is_as_small_as_after_two() {
     let mut document = Document::<Folder>::new();
     let mut sizes = Vec::new();

@@ -1,6 +1,5 @@
 // The data of the application, in a local copy that synchronizes by itself.
-import { type Attachment, Grapevine, type Live, LocalCopy } from "grapevine-client";
-import { useSyncExternalStore } from "react";
+import { type Attachment, Grapevine, LocalCopy } from "grapevine-client";
 
 export type Item = { title: string; isDone: boolean; position: string };
 export type Inspection = {
@@ -10,7 +9,10 @@ export type Inspection = {
   photos?: { [id: string]: Attachment };
 };
 
-export const user = new URLSearchParams(location.search).get("user") === "bob" ? "bob" : "ann";
+const parameters = new URLSearchParams(location.search);
+export const user = parameters.get("user") === "bob" ? "bob" : "ann";
+/** The folder of the list on this page: that of the team, or one that a user can share. */
+export const list = parameters.get("list") ?? "teams/depot/";
 
 /** Returns a new JWT. Without a network it returns the last one, which names the copy's owner. */
 async function token() {
@@ -27,10 +29,4 @@ export const copy = await LocalCopy.open(client, {
   collections: ["maps", "counters"],
 });
 
-export const inspections = copy.collection<Inspection>("teams/depot/inspections/");
-export const byVehicle = inspections.query({ order: "vehicle" });
-export const bulbs = copy.counter("teams/depot/bulbs");
-
-export function useLive<Value>(live: Live<Value>) {
-  return useSyncExternalStore(live.subscribe, live.getSnapshot);
-}
+export const inspections = copy.collection<Inspection>(`${list}inspections/`);

@@ -1,8 +1,10 @@
 // The page: the state of the synchronization, the counter, and the list of inspections.
 import { generateNKeysBetween } from "fractional-indexing";
+import { CopyProvider, useCounter, useQuery, useStatus } from "grapevine-client/react";
 import { createRoot } from "react-dom/client";
 import { Card } from "./card.tsx";
-import { bulbs, byVehicle, copy, inspections, useLive, user } from "./data.ts";
+import { copy, inspections, list, user } from "./data.ts";
+import { Lists, Sharing } from "./sharing.tsx";
 
 async function add(form: FormData) {
   const titles = ["Coolant", "Oil", "Lights"];
@@ -18,10 +20,8 @@ async function add(form: FormData) {
 }
 
 function App() {
-  const { isOnline, syncedAt, waiting, error } = useLive(copy.status);
+  const { isOnline, syncedAt, waiting, error } = useStatus();
   const status = !isOnline ? "Offline" : syncedAt ? "Online" : "Connecting";
-  const list = useLive(byVehicle);
-  const bulbCount = useLive(bulbs);
   return (
     <>
       <header>
@@ -34,15 +34,28 @@ function App() {
         </span>
       </header>
       {isOnline && error && <p role="alert">{error.message}</p>}
+      <Lists />
+      <Sharing>
+        <Inspections />
+      </Sharing>
+    </>
+  );
+}
+
+function Inspections() {
+  const { records } = useQuery(inspections, { order: "vehicle" });
+  const bulbs = useCounter(`${list}bulbs`);
+  return (
+    <>
       <form action={add}>
         <input name="vehicle" aria-label="Vehicle" placeholder="Vehicle, such as Van 7" required />
         <button type="submit">Add</button>
       </form>
-      {list.map((inspection) => (
+      {records.map((inspection) => (
         <Card key={inspection._id} inspection={inspection} />
       ))}
       <footer>
-        <span>Spare bulbs used: {bulbCount}</span>
+        <span>Spare bulbs used: {bulbs.value}</span>
         <button type="button" onClick={() => bulbs.increment()}>
           Use one
         </button>
@@ -54,4 +67,8 @@ function App() {
 // An edit can fail, for example because the disk is full.
 addEventListener("unhandledrejection", (event) => alert(event.reason));
 if (import.meta.env.PROD) navigator.serviceWorker.register("/service-worker.js");
-createRoot(document.getElementsByTagName("main")[0]).render(<App />);
+createRoot(document.getElementsByTagName("main")[0]).render(
+  <CopyProvider copy={copy}>
+    <App />
+  </CopyProvider>,
+);

@@ -1,20 +1,15 @@
 // A text that two people can type into at once: CodeMirror edits it, and Yjs merges it.
 import { EditorView, placeholder } from "@codemirror/view";
-import { YjsProvider } from "grapevine-client/yjs";
-import { useEffect, useRef, useState } from "react";
+import { useYDoc } from "grapevine-client/react/yjs";
+import { useEffect, useRef } from "react";
 import { yCollab } from "y-codemirror.next";
-import * as Y from "yjs";
-import { copy } from "./data.ts";
+import { list } from "./data.ts";
 
 export function Note({ id }: { id: string }) {
   const box = useRef<HTMLDivElement>(null);
-  const [problem, setProblem] = useState<unknown>();
+  const { doc, error, retry } = useYDoc(`${list}notes/${id}/`);
   useEffect(() => {
-    const doc = new Y.Doc();
-    const provider = new YjsProvider(copy, `teams/depot/notes/${id}/`, doc);
-    provider.addEventListener("state", () =>
-      setProblem(provider.error ?? provider.refusal?.reason),
-    );
+    if (!doc) return;
     const editor = new EditorView({
       parent: box.current ?? undefined,
       doc: doc.getText().toString(),
@@ -25,15 +20,16 @@ export function Note({ id }: { id: string }) {
         EditorView.contentAttributes.of({ "aria-label": "Note" }),
       ],
     });
-    return () => {
-      editor.destroy();
-      doc.destroy();
-    };
-  }, [id]);
+    return () => editor.destroy();
+  }, [doc]);
   return (
     <>
       <div ref={box} className="note" />
-      {problem && <p role="alert">{String(problem)}</p>}
+      {error && (
+        <button type="button" onClick={retry}>
+          Not saved, because {error}. Try again
+        </button>
+      )}
     </>
   );
 }

@@ -1,6 +1,7 @@
 // The photos of an inspection, and a button that opens the camera.
 import { type Attachment, attachmentsOf, type Doc } from "grapevine-client";
-import { type Inspection, inspections, useLive } from "./data.ts";
+import { useFile } from "grapevine-client/react";
+import { type Inspection, inspections } from "./data.ts";
 
 const CAPTIONS = {
   waiting: "Waiting",
@@ -29,7 +30,7 @@ export function Photos({ inspection }: { inspection: Doc<Inspection> }) {
 }
 
 function Photo({ photo }: { photo: Attachment }) {
-  const { state, url, error } = useLive(inspections.file(photo));
+  const { state, url, error } = useFile(photo);
   return (
     <figure title={error?.message}>
       {url && <img src={url} alt={photo.name ?? "The vehicle"} />}

@@ -353,14 +353,15 @@ impl New {
     }
 
     fn draft(&self) -> TokenDraft {
+        let leaf = self.leaf.as_deref();
         TokenDraft {
             name: self.name.clone(),
             role: self
                 .role
                 .map_or("", |role| model::Role::from(role).name())
                 .to_owned(),
-            rights: rights("write", &self.write)
-                .chain(rights("read", &self.read))
+            rights: rights("write", &self.write, leaf)
+                .chain(rights("read", &self.read, leaf))
                 .collect(),
             collection: self.collection.clone(),
             prefix: self.prefix.clone(),
@@ -371,14 +372,19 @@ impl New {
     }
 }
 
-/// Returns the rights for the values of `--read` or `--write`.
-fn rights(role: &str, prefixes: &[String]) -> impl Iterator<Item = AccessRight> {
-    prefixes.iter().map(|text| {
+/// Returns the rights for the values of `--read` or `--write`. As in an invitation, `{name}` stands
+/// for the name of the `leaf`.
+fn rights(
+    role: &str,
+    prefixes: &[String],
+    leaf: Option<&str>,
+) -> impl Iterator<Item = AccessRight> {
+    prefixes.iter().map(move |text| {
         let (collection, prefix) = Right::split_collection(text);
         AccessRight {
             role: role.to_owned(),
             collection: collection.map(|collection| collection.name().to_owned()),
-            prefix: Some(prefix.to_owned()),
+            prefix: Some(prefix.replace("{name}", leaf.unwrap_or("{name}"))),
             key: None,
         }
     })

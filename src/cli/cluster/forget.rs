@@ -1,6 +1,6 @@
-//! `cluster forget`: removes members that will not come back, and locks leaves out.
+//! `cluster forget` and `close`: removes members that will not come back, and locks leaves out.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::bail;
 use grapevine_api::{ClusterStatus, Member};
@@ -13,7 +13,7 @@ use super::layout::removal_text;
 use crate::terminal::{Confirmation, Output, counted, printable};
 
 /// The limit of `cluster forget`.
-const FORGET_NOTE: &str = "a removed member can rejoin. If a leaf was stolen, add --revoke. If a \
+const FORGET_NOTE: &str = "a forgotten member can rejoin. If a leaf was stolen, add --revoke. If a \
     hub was stolen, change the cluster secret and run `grapevine token revoke-all`";
 
 /// Removes the members. It checks all names first, so that a typing error removes nobody.
@@ -38,7 +38,7 @@ pub(super) async fn run(
     for (replica, name) in removals {
         client.cluster().forget(&replica).await?;
         let result = json!({ "replica": replica, "forgotten": true });
-        output.emit_text(&result, &format!("removed {} ({replica})", printable(name)))?;
+        output.emit_text(&result, &format!("forgot {} ({replica})", printable(name)))?;
     }
     eprintln!("grapevine: {FORGET_NOTE}");
     Ok(())
@@ -79,6 +79,22 @@ pub(super) async fn lock_out(
         );
     }
     Ok(())
+}
+
+/// Locks a leaf out after it has sent its last writes.
+pub(super) async fn close(
+    name: &str,
+    wait: Duration,
+    confirmation: Confirmation,
+    client: &Client,
+    output: &mut Output,
+) -> anyhow::Result<()> {
+    let consequence = "a leaf that is closed refuses writes, and needs a new invitation";
+    confirmation.ask(consequence).await?;
+    output.emit(
+        &client.cluster().close_leaf(name, wait).await?,
+        lock_out_text,
+    )
 }
 
 /// Says that a leaf which has left can still connect. `status` is that of the node before it left.
@@ -128,7 +144,7 @@ fn replicas(members: &[Member], name: &str) -> anyhow::Result<Vec<String>> {
         (0, 1) => {
             bail!("the member {name} is alive; stop it first, or lock a leaf out with --revoke")
         }
-        (0, _) => bail!("several live members have the name {name}; stop the one to remove"),
+        (0, _) => bail!("several live members have the name {name}; stop the one to forget"),
         _ => Ok(absent.iter().map(|member| member.replica.clone()).collect()),
     }
 }

@@ -1,11 +1,14 @@
 //! `cluster invite`, `invitations` and `scope`: how machines join, and which keys they get.
 
 use clap::{ArgGroup, Args, Subcommand};
-use grapevine_client::{ApiDuration, Client, InvitationDraft, InvitationInfo, LeafScope};
+use grapevine_client::{
+    ApiDuration, Client, InvitationDraft, InvitationInfo, LeafScope, WritePrefixesBody,
+    WritePrefixesReport,
+};
 use grapevine_secret::{Invitation, Secret};
 use serde_json::json;
 
-use crate::terminal::{Column, ListLimit, Output, counted, or_dash, printable};
+use crate::terminal::{Column, Confirmation, ListLimit, Output, counted, or_dash, printable};
 
 /// The flags of `cluster invite`.
 #[derive(Debug, Args)]
@@ -45,13 +48,25 @@ pub(crate) struct Invite {
 #[command(group(ArgGroup::new("prefixes").required(true)))]
 pub(crate) struct Scope {
     /// Name of the leaf
-    name: String,
+    #[arg(required_unless_present = "all")]
+    name: Option<String>,
+    /// Add the write prefixes to all leaves with a scope
+    #[arg(long, conflicts_with_all = ["name", "read", "no_read"])]
+    all: bool,
     /// Prefix of keys that the leaf receives from now on. Repeat it for each prefix
     #[arg(long, value_name = "PREFIX", group = "prefixes")]
     read: Vec<String>,
     /// Leave the leaf only its write prefixes
     #[arg(long, group = "prefixes")]
     no_read: bool,
+    /// Prefix of keys that the leaf also writes, for ever. `{name}/` stands for its name
+    #[arg(long, value_name = "PREFIX", group = "prefixes")]
+    write: Vec<String>,
+    /// Allow a write prefix that overlaps one of another leaf
+    #[arg(long, conflicts_with_all = ["read", "no_read"])]
+    shared: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// The flags of `cluster invitations`.
@@ -126,11 +141,61 @@ impl Invite {
 
 impl Scope {
     pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let Some(name) = self.name.as_ref().filter(|_| self.write.is_empty()) else {
+            return self.add_write_prefixes(client, output).await;
+        };
         let read = if self.no_read { Vec::new() } else { self.read };
-        let scope = client.cluster().set_read_prefixes(&self.name, read).await?;
+        let scope = client.cluster().set_read_prefixes(name, read).await?;
         eprintln!("grapevine: access tokens that were made with --read keep their old prefixes");
         output.emit(&scope, |scope| printable(&scope_text(scope)))
     }
+
+    async fn add_write_prefixes(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let mut body = WritePrefixesBody {
+            write: self.write,
+            leaf: self.name,
+            all: self.all,
+            shared: self.shared,
+            dry_run: true,
+        };
+        let plan = client.cluster().add_write_prefixes(&body).await?;
+        if plan.added.values().all(Vec::is_empty) {
+            return output.emit(&plan, |_| "no leaf lacks these prefixes".to_owned());
+        }
+        for warning in &plan.warnings {
+            eprintln!("grapevine: warning: {}", printable(warning));
+        }
+        let mut lines =
+            vec!["a write prefix can never be removed. These leaves get new ones:".to_owned()];
+        let changed = plan.added.iter().filter(|(_, added)| !added.is_empty());
+        lines.extend(
+            changed.map(|(name, added)| printable(&format!("  {name}: {}", added.join(" ")))),
+        );
+        self.confirmation.ask(&lines.join("\n")).await?;
+        body.dry_run = false;
+        let report = client.cluster().add_write_prefixes(&body).await?;
+        output.emit(&report, addition_text)
+    }
+}
+
+fn addition_text(report: &WritePrefixesReport) -> String {
+    let leaves = report.added.values().filter(|added| !added.is_empty());
+    let mut lines = vec![format!(
+        "added the prefixes to {}",
+        counted(leaves.count(), "leaf", "leaves")
+    )];
+    if !report.tokens.is_empty() {
+        lines.push("these access tokens lack them; replace those that need them:".to_owned());
+        let tokens = report.tokens.iter();
+        lines.extend(tokens.map(|(id, name)| format!("  {id} {}", printable(name))));
+    }
+    if !report.invitations.is_empty() {
+        lines.push(
+            "these open invitations lack them; repeat this command after their use:".to_owned(),
+        );
+        lines.extend(report.invitations.iter().map(|id| format!("  {id}")));
+    }
+    lines.join("\n")
 }
 
 /// Describes the keys that a leaf has.

@@ -396,7 +396,7 @@ fn block_text(member: &MemberPartitions) -> Option<String> {
     let reason = match member.blocks? {
         LayoutBlock::Removed => "owns partitions, but is no longer a member",
         LayoutBlock::Down => "owns partitions, and cannot be reached",
-        LayoutBlock::Evicted => "was evicted, and has not rejoined yet",
+        LayoutBlock::Evicted => "was forgotten, and has not rejoined yet",
         LayoutBlock::OldLayout => "does not have the newest layout yet",
         LayoutBlock::CannotWrite => {
             "cannot write, so it neither copies nor confirms partitions; check its disk"

@@ -25,6 +25,9 @@ const SIGNS: [(&str, Operator); 10] = [
 const UNCLEAR_VALUE: &str = "put the value in quotes if it is a text. For several comparisons, \
     repeat --where; for several values, write 'team in red,blue'";
 
+const EMPTY_PART: &str = "the path has an empty part. A dot leads into an object, as in \
+    site.floor, so a filter cannot name a field that has a dot in its name";
+
 type Comparison = (String, Operator, Value);
 
 #[derive(Clone, Debug, Default, Args)]
@@ -68,6 +71,9 @@ fn parse(text: &str) -> Result<Comparison, String> {
         .find(|(sign, _)| rest.to_ascii_lowercase().starts_with(sign))
         .filter(|_| !field.is_empty())
         .ok_or(usage)?;
+    if field.split('.').any(str::is_empty) {
+        return Err(EMPTY_PART.to_owned());
+    }
     let rest = rest[sign.len()..].trim();
     if operator != Operator::In {
         return Ok((field, operator, parse_values(rest, &[])?.remove(0)));
@@ -176,6 +182,8 @@ mod tests {
             "not a=1",
             "a like x",
             "a in x y",
+            "No.=1",
+            "'a..b'=1",
         ] {
             assert!(parse(text).is_err(), "{text}");
         }

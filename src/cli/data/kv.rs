@@ -8,11 +8,14 @@ use std::{
 use anyhow::bail;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
-use grapevine_client::{Client, Condition, KeyEntry, MAX_BATCH, Tagged, Value};
+use grapevine_client::{Client, Condition, KeyEntry, Tagged, Value};
 use serde_json::json;
 
-use super::lifetime::{Expire, LifetimeFlags};
-use crate::terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable};
+use super::{
+    delete_prefix::delete_all,
+    lifetime::{Expire, LifetimeFlags},
+};
+use crate::terminal::{Column, Confirmation, ListLimit, Output, input, printable};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
@@ -146,7 +149,8 @@ impl Action {
             } => {
                 let consequence = format!("this deletes all keys that start with {prefix:?}");
                 confirmation.require(&consequence).await?;
-                delete_prefix(client, output, &prefix).await?;
+                let entries = client.kv().list(&prefix);
+                delete_all(client, output, "kv", entries, |entry| entry.key).await?;
             }
             Self::Delete { keys, .. } => {
                 for key in keys {
@@ -169,26 +173,6 @@ impl Action {
         }
         Ok(())
     }
-}
-
-async fn delete_prefix(client: &Client, output: &mut Output, prefix: &str) -> anyhow::Result<()> {
-    let mut list = client.kv().list(prefix);
-    let mut count = 0_usize;
-    while let entries @ [_, ..] = list.take(MAX_BATCH).await?.as_slice() {
-        let deletion = |key: &str| json!({"collection": "kv", "op": "delete", "key": key});
-        let writes: Vec<_> = entries.iter().map(|entry| deletion(&entry.key)).collect();
-        for (entry, result) in entries.iter().zip(client.batch(&writes).await?) {
-            if let Some(problem) = result.problem {
-                let key = &entry.key;
-                let detail = &problem["detail"];
-                bail!("cannot delete {key:?}: {detail}; other keys may be deleted already");
-            }
-            output.deleted("key", &entry.key)?;
-        }
-        count += entries.len();
-    }
-    eprintln!("grapevine: deleted {}", counted(count, "key", "keys"));
-    Ok(())
 }
 
 async fn get(client: &Client, output: &mut Output, key: &str) -> anyhow::Result<()> {

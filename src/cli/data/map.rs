@@ -1,21 +1,30 @@
 //! `grapevine map`: reads and changes maps.
 
+mod cell;
+mod column;
 mod export;
 mod format;
 mod import;
+mod key;
 mod reader;
+mod schema_types;
+mod spool;
+mod table;
 
 use anyhow::{Context as _, bail};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use grapevine_client::{Client, Condition, Conflict, Fields, MapEntry, MapQuery};
 use grapevine_model::check_exact_json;
 use serde_json::{Value, json};
 
 use super::{
+    delete_prefix::delete_all,
     filter::WhereArgs,
     lifetime::{Expire, LifetimeFlags},
 };
-use crate::terminal::{Column, ListLimit, Output, input, printable, unquoted};
+use crate::terminal::{
+    Column, Confirmation, ListLimit, Output, counted, input, printable, unquoted,
+};
 
 /// Read and change maps: JSON records whose fields merge
 #[derive(Debug, Subcommand)]
@@ -61,12 +70,9 @@ pub(crate) enum Action {
     #[command(after_help = "Example:\n  grapevine map expire settings/ada 7d")]
     Expire(Expire),
     /// Delete maps; a missing map is not an error
-    #[command(after_help = "Example:\n  grapevine map delete settings/ada")]
-    Delete {
-        /// Keys of the maps
-        #[arg(required = true, value_name = "KEY")]
-        keys: Vec<String>,
-    },
+    #[command(after_help = "Examples:\n  grapevine map delete settings/ada\n  \
+        grapevine map delete --prefix shops/")]
+    Delete(Delete),
     /// List, find or count maps
     #[command(
         after_help = "Examples:\n  grapevine map list settings/\n  grapevine map list settings/ --where theme=dark --where 'visits>5'"
@@ -91,6 +97,44 @@ pub(crate) enum Action {
     /// Resolve a conflict: keep the current value
     #[command(after_help = "Example:\n  grapevine map dismiss settings/ada CONFLICT")]
     Dismiss(Settle),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Delete {
+    /// Keys of the maps
+    #[arg(required_unless_present = "prefix", value_name = "KEY")]
+    keys: Vec<String>,
+    /// Delete all maps whose keys start with this text; it counts them and asks first, so a script
+    /// also needs --yes
+    #[arg(long, conflicts_with = "keys", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Delete {
+    async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let maps = client.maps();
+        let Some(prefix) = self.prefix else {
+            for key in self.keys {
+                maps.delete(&key).await?;
+                output.deleted("key", &key)?;
+            }
+            return Ok(());
+        };
+        let count = maps.count(&prefix, &MapQuery::default()).await?;
+        if count == 0 {
+            eprintln!("grapevine: no map has a key that starts with {prefix:?}");
+            return Ok(());
+        }
+        let consequence = format!(
+            "this deletes {} under {prefix:?}. Only `grapevine recover` brings records back, and \
+             it needs a backup",
+            counted(count, "map", "maps")
+        );
+        self.confirmation.require(&consequence).await?;
+        delete_all(client, output, "maps", maps.list(&prefix), |map| map.key).await
+    }
 }
 
 #[derive(Debug, Args)]
@@ -253,12 +297,7 @@ impl Action {
                 maps.expire(&expire.key, expire.ttl).await?;
                 expire.report(output)?;
             }
-            Self::Delete { keys } => {
-                for key in keys {
-                    maps.delete(&key).await?;
-                    output.deleted("key", &key)?;
-                }
-            }
+            Self::Delete(delete) => delete.run(client, output).await?,
             Self::List(list) => list.run(client, output).await?,
             Self::Import(import) => import.run(client, output).await?,
             Self::Export(export) => export.run(client).await?,

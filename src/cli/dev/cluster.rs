@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use grapevine_api::{RebalanceBody, Route};
+use grapevine_api::{Member, RebalanceBody, Route};
 use grapevine_cluster::transport::NetworkSwitch;
 use grapevine_config::NodeConfig;
 use grapevine_node::Node;
@@ -39,12 +39,39 @@ pub(super) struct DevNode {
 pub(super) struct DevNodeStatus {
     name: String,
     url: String,
+    guest: bool,
     state: &'static str,
     seed: Option<String>,
     sharded: bool,
     version: u64,
     applied: u64,
     links: BTreeMap<String, u64>,
+}
+
+impl DevNodeStatus {
+    fn guest(member: &Member) -> Self {
+        Self {
+            name: member.name.clone(),
+            url: format!("http://{}", member.http),
+            guest: true,
+            state: "unreachable",
+            ..Self::default()
+        }
+    }
+
+    /// Adds what our node `observer` knows of this guest.
+    fn add_view(&mut self, observer: &str, member: &Member) {
+        if member.alive {
+            self.state = "running";
+            // An earlier incarnation may have had another address.
+            self.url = format!("http://{}", member.http);
+        }
+        if member.route == Route::Direct {
+            self.links.insert(observer.to_owned(), member.sent_bytes);
+        }
+        // We cannot look into its store. But it reports each change to its peers.
+        self.version += member.received_bytes;
+    }
 }
 
 impl DevCluster {
@@ -77,7 +104,7 @@ impl DevCluster {
     pub(super) fn find(&mut self, name: &str) -> anyhow::Result<&mut DevNode> {
         let count = self.nodes.len();
         let node = self.nodes.iter_mut().find(|node| node.config.name == name);
-        node.with_context(|| format!("there is no {name}; the nodes are node-1 to node-{count}"))
+        node.with_context(|| format!("`dev` does not run {name}; it runs node-1 to node-{count}"))
     }
 
     /// Returns the nodes that run and are not cut off.
@@ -90,15 +117,7 @@ impl DevCluster {
     pub(super) async fn wait_until_joined(&self) {
         let joined = async {
             for node in self.connected() {
-                while node
-                    .cluster()
-                    .members()
-                    .await
-                    .iter()
-                    .filter(|member| member.alive)
-                    .count()
-                    < self.connected().count()
-                {
+                while !self.sees_connected_nodes(node).await {
                     sleep(JOIN_POLL_INTERVAL).await;
                 }
                 let _late = node.handle().cluster().live_converged(JOIN_WAIT).await;
@@ -107,6 +126,35 @@ impl DevCluster {
         if timeout(JOIN_WAIT, joined).await.is_err() {
             tracing::warn!("some nodes have not found each other yet");
         }
+    }
+
+    async fn sees_connected_nodes(&self, node: &Node) -> bool {
+        let mut alive = node.cluster().members().await;
+        alive.retain(|member| member.alive);
+        self.connected()
+            .all(|other| alive.iter().any(|member| member.name == other.name()))
+    }
+
+    /// Returns our own nodes, and then the *guests*: the members that run in other processes.
+    pub(super) async fn status(&self) -> anyhow::Result<Vec<DevNodeStatus>> {
+        let mut statuses = Vec::new();
+        let mut guests = BTreeMap::new();
+        for node in &self.nodes {
+            let (status, members) = node.status().await?;
+            for member in members.iter().filter(|member| !self.runs(&member.name)) {
+                guests
+                    .entry(member.name.clone())
+                    .or_insert_with(|| DevNodeStatus::guest(member))
+                    .add_view(&status.name, member);
+            }
+            statuses.push(status);
+        }
+        statuses.extend(guests.into_values());
+        Ok(statuses)
+    }
+
+    fn runs(&self, name: &str) -> bool {
+        self.nodes.iter().any(|node| node.config.name == name)
     }
 
     /// Spreads the data over all nodes, if the cluster has a layout or `replication_factor` asks for
@@ -194,7 +242,8 @@ impl DevNode {
         format!("http://{}", self.config.http)
     }
 
-    pub(super) async fn status(&self) -> anyhow::Result<DevNodeStatus> {
+    /// Also returns the members that the node knows.
+    async fn status(&self) -> anyhow::Result<(DevNodeStatus, Vec<Member>)> {
         let stopped = DevNodeStatus {
             name: self.config.name.clone(),
             url: self.url(),
@@ -203,23 +252,24 @@ impl DevNode {
             ..DevNodeStatus::default()
         };
         let Some(node) = &self.running else {
-            return Ok(stopped);
+            return Ok((stopped, Vec::new()));
         };
         let cluster = node.handle().cluster().status().await?;
         let peers = cluster
             .members
-            .into_iter()
+            .iter()
             .filter(|member| member.route == Route::Direct);
-        Ok(DevNodeStatus {
+        let status = DevNodeStatus {
             state: self.connected().map_or("cut", |_| "running"),
             sharded: cluster.sharding.is_some(),
             version: node.store().snapshot().changed(),
             applied: node.sync_totals().steps_applied,
             links: peers
-                .map(|member| (member.name, member.received_bytes))
+                .map(|member| (member.name.clone(), member.received_bytes))
                 .collect(),
             ..stopped
-        })
+        };
+        Ok((status, cluster.members))
     }
 
     fn connected(&self) -> Option<&Node> {

@@ -143,9 +143,5 @@ async fn apply(cluster: &mut DevCluster, action: &str) -> anyhow::Result<Vec<Dev
         ["status"] => {}
         _ => bail!("the controls are cut/NODE, heal, stop/NODE, start/NODE, add and status"),
     }
-    let mut nodes = Vec::new();
-    for node in &cluster.nodes {
-        nodes.push(node.status().await?);
-    }
-    Ok(nodes)
+    cluster.status().await
 }

@@ -18,6 +18,7 @@ use crate::{
 };
 
 pub(super) const MAX_NODES: u16 = 16;
+const DEFAULT_NODES: u16 = 3;
 pub(super) const DEFAULT_DATA: &str = "./grapevine-data";
 
 #[derive(Debug, Args)]
@@ -57,7 +58,9 @@ impl DevOptions {
     }
 
     pub(super) fn size(&self) -> u16 {
-        self.nodes.or_else(|| self.stored_size()).unwrap_or(3)
+        self.nodes
+            .or_else(|| self.stored_size())
+            .unwrap_or(DEFAULT_NODES)
     }
 
     pub(super) fn playground_address(&self) -> SocketAddr {
@@ -75,8 +78,13 @@ impl DevOptions {
         let redis = cfg!(feature = "redis").then_some(("redis_port", self.redis_port));
         let mut addresses = Vec::new();
         for (flag, first) in ports.into_iter().chain(redis) {
-            let address = self.address(flag, first, index)?;
+            let mut address = self.address(flag, first, index)?;
             let key = flag.trim_end_matches("_port");
+            // Commands and clients expect the first nodes at their ports. A further node can be
+            // anywhere, and the user may have given its port to a node of their own.
+            if index >= DEFAULT_NODES && listen::check(address, key == "peer", "", "").is_err() {
+                address.set_port(0);
+            }
             layers.flag(setting(key), vec![address.to_string()]);
             addresses.push((key, address));
         }
@@ -136,4 +144,29 @@ impl DevOptions {
 
 fn name(index: u16) -> String {
     format!("node-{}", index + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use clap::{Command, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn a_fourth_node_takes_a_free_port_if_its_own_is_in_use() -> anyhow::Result<()> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let taken = listener.local_addr()?.port();
+        let config_at_taken_port = |index: u16| {
+            let first = format!("--http-port={}", taken - index);
+            let flags = ["dev", &first, "--peer-port=0", "--redis-port=0"];
+            let flags =
+                DevOptions::augment_args(Command::new("dev")).try_get_matches_from(flags)?;
+            DevOptions::from_arg_matches(&flags)?.config(index)
+        };
+        assert!(config_at_taken_port(2).is_err());
+        assert_eq!(config_at_taken_port(3)?.0.http.port(), 0);
+        Ok(())
+    }
 }

@@ -11,7 +11,8 @@ use super::output::{ReaderGone, printable};
 /// The exit codes, for the help text.
 pub(crate) const EXIT_CODES: &str = "\
     Exit codes: 0 success; 1 failure, or not found; 2 wrong command line or setting;\n\
-    3 no node responded; 4 a write may or may not have happened; 75 lease lost.";
+    3 no node responded; 4 a write may or may not have happened;\n\
+    5 an export left records out; 75 lease lost.";
 
 /// The command failed to start, failed while it ran, or got an error as answer.
 pub(crate) const FAILED: u8 = 1;
@@ -24,6 +25,9 @@ pub(crate) const NOT_REACHED: u8 = 3;
 
 /// A write got no answer. It may or may not have happened.
 const UNKNOWN: u8 = 4;
+
+/// An export has written its file, but without the records that it has named.
+pub(crate) const INCOMPLETE: u8 = 5;
 
 /// `lock` has lost its lease. Commands rarely use this code, `EX_TEMPFAIL` of `sysexits.h`.
 #[cfg(target_os = "linux")]

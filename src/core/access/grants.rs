@@ -279,15 +279,16 @@ impl Grants {
 
     /// Returns the grants whose name or id is `text`. Blocks while it reads.
     pub fn named(&self, text: &str) -> Result<Vec<Grant>, StoreError> {
+        self.select(|grant| grant.name() == text || Some(grant.id()) == GrantId::parse(text))
+    }
+
+    /// Returns the grants that match. Blocks while it reads.
+    pub fn select(&self, matches: impl Fn(&Grant) -> bool) -> Result<Vec<Grant>, StoreError> {
         let mut grants = Vec::new();
         let listing = Listing::new(Collection::Tokens, "", None);
         self.store.snapshot().list(&listing, &mut |id, entity| {
             let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, &entity));
-            grants.extend(
-                grant.filter(|grant| {
-                    grant.name() == text || Some(grant.id()) == GrantId::parse(text)
-                }),
-            );
+            grants.extend(grant.filter(&matches));
             ControlFlow::Continue(())
         })?;
         Ok(grants)
@@ -356,7 +357,7 @@ pub(super) fn find(
     if is_refused {
         return Ok(None);
     }
-    // On the leaf itself, the scope limits all clients, and this one is no user.
+    // On the leaf itself, the scope limits all clients, and this one has no limits of a user.
     let leaf = grant.leaf().filter(|_| !store.identity().is_scoped());
     let scope = leaf.and_then(|leaf| snapshot.state().scope(&leaf.name));
     Ok(Some(match scope {
@@ -370,13 +371,11 @@ fn stored(store: &Store, snapshot: &Snapshot, id: GrantId) -> Result<Option<Gran
     let grant = entity.and_then(|entity| Grant::read(id, &entity));
     // The hub that has locked the leaf out may not have known this token. A scoped leaf has no
     // keys.
-    if let Some(leaf) = grant.as_ref().and_then(Grant::leaf)
-        && let Some(key) = leaf.key
+    if let Some(grant) = &grant
+        && let Some(leaf) = grant.leaf()
         && !store.identity().is_scoped()
+        && let Some(entry) = grant.key_entry(|id| snapshot.entity(id))?
     {
-        let entry = snapshot
-            .entity(&RegistryEntry::key_id(&key))?
-            .unwrap_or_default();
         let lacks_scope = ScopePrefixes::from_registry_entry(&entry).is_some()
             && snapshot.state().scope(&leaf.name).is_none();
         let has_ended =
@@ -438,7 +437,7 @@ fn confirm(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<Grant, Grant
             return Err(GrantError::Replaced(id));
         }
         let cell = grant.confirm(epoch, edit.dot, edit.time);
-        Ok::<_, GrantError>((cell.into_iter().collect(), grant))
+        Ok::<_, GrantError>((cell.into_iter().collect::<Vec<_>>(), grant))
     })?)
 }
 

@@ -106,12 +106,12 @@ struct Stamp(u64);
 impl Stamp {
     fn new(snapshot: &Snapshot) -> Self {
         let state: &PartitionState = snapshot.state().partition(PartitionId::tokens());
-        // A replica id is part of the vector hash only once it is claimed. Until then, `steps`
-        // shows that something changed.
+        // A replica id is part of the vector hash only once it is claimed. Until then,
+        // `change_count` shows that something changed.
         let hash = state.vector_hash ^ state.digest;
         let [high, low] = [hash >> 64, hash & u128::from(u64::MAX)];
         let folded = u64::try_from(high ^ low).unwrap_or_default();
-        Self(folded ^ state.steps.rotate_left(32))
+        Self(folded ^ state.change_count.rotate_left(32))
     }
 }
 

@@ -58,6 +58,17 @@ impl Bundles {
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         caller.require(Role::Read)?;
         caller.check_sees_cluster()?;
+        // A bundle can have all data, so the log records it like a backup, whoever asks for it.
+        let audited = caller.begin(Role::Admin, "bundle export");
+        audited.record(self.begin_export(caller, since, recipient).await)
+    }
+
+    async fn begin_export(
+        &self,
+        caller: &Caller,
+        since: Option<&str>,
+        recipient: Option<&str>,
+    ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         let (since, token_key) = since.map(parse_token).transpose()?.unwrap_or_default();
         let recipient = self.bundle_recipient(recipient, token_key).await?;
         let scope = recipient

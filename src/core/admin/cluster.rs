@@ -15,7 +15,7 @@ use grapevine_model::{Collection, EntityId, PartitionSet, Role, WriteConcern, rf
 use grapevine_requests::{Confirmations, IdempotencyKeys, LocalNode};
 use grapevine_sharding::{Handoff, Router, count_partitions, missing_copies};
 use grapevine_util::future::BoxFuture;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::invitation_terms::scope_info;
 
@@ -23,6 +23,12 @@ use crate::invitation_terms::scope_info;
 const ABSENCE_PERIOD: Duration = Duration::from_millis(100);
 /// The same at a leaf, which has to ask its hub.
 const LEAF_ABSENCE_PERIOD: Duration = Duration::from_secs(2);
+/// A leaf asks its hub several times in one comparison. If the hub is silent, the leaf gives up this
+/// long after the end of the wait, so that it responds before its client's timeout.
+const LEAF_OVERTIME: Duration = Duration::from_secs(8);
+
+/// The time for one attempt of a leaf to leave at the request of a hub.
+const CLOSING_WAIT: Duration = Duration::from_secs(60);
 
 /// The members that are not known to hold the same data as this node.
 #[derive(Clone, Debug)]
@@ -139,7 +145,15 @@ impl ClusterAdmin {
                     let has_copies =
                         maps.wait_for(|map| map.as_deref().and_then(missing_copies).is_none());
                     drop(timeout_at(until, has_copies).await);
-                    let convergence = self.compare(until).await?;
+                    let convergence = if self.local.is_leaf() {
+                        let compared = timeout_at(until + LEAF_OVERTIME, self.compare(until)).await;
+                        compared.map_err(|_elapsed| {
+                            let detail = "the hub of this leaf does not respond";
+                            ServiceError::NotConverged(detail.to_owned())
+                        })??
+                    } else {
+                        self.compare(until).await?
+                    };
                     match self.router.map().as_deref().and_then(missing_copies) {
                         Some(_) if Instant::now() < until && maps.has_changed().is_ok() => continue,
                         Some(detail) => return Err(ServiceError::NotConverged(detail)),
@@ -257,7 +271,7 @@ impl ClusterAdmin {
         if others.is_empty() || self.cluster.unmet().is_some() || !self.handoff.hints.is_empty() {
             return false;
         }
-        // A metered or an ephemeral member cannot be asked, but it reports.
+        // A leaf or an ephemeral member cannot be asked, but it reports.
         if self.confirmations.trusts_reports() && others.iter().any(|member| member.lag == Some(0))
         {
             return true;
@@ -302,6 +316,33 @@ impl ClusterAdmin {
             LeaveError::Behind(_) => ServiceError::NotConverged(error.to_string()),
             LeaveError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
         })
+    }
+
+    /// At a leaf: leaves the cluster when an admin closes this leaf on a hub.
+    ///
+    /// It refuses writes until the hub withdraws the request, also if leaving seems to fail. The
+    /// hub may have got the confirmation all the same, and then takes no later write.
+    pub async fn leave_on_request(self: Arc<Self>) {
+        let registry = self.local.registry();
+        let name = self.cluster.node().name;
+        loop {
+            registry.wait_for_closing(&name, true).await;
+            tracing::warn!(
+                "an admin closes this leaf, so it refuses writes and leaves its cluster"
+            );
+            let leave = async {
+                let _no_writes = self.local.refuse_writes().await;
+                while let Err(error) = self.cluster.leave(CLOSING_WAIT).await {
+                    tracing::debug!(%error, "this leaf cannot leave yet");
+                    sleep(LEAF_ABSENCE_PERIOD).await;
+                }
+            };
+            tokio::select! {
+                () = leave => return,
+                () = registry.wait_for_closing(&name, false) => {}
+            }
+            tracing::warn!("the closing was withdrawn, so this leaf accepts writes again");
+        }
     }
 
     fn node_status(&self) -> NodeStatus {

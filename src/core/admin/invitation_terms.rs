@@ -1,7 +1,5 @@
 //! Converts invitations from and to their form in the API.
 
-use std::net::SocketAddr;
-
 use grapevine_api::{InvitationDraft, InvitationInfo, InvitedNode, LeafScope};
 use grapevine_cluster::{
     MemberStatus, Route, name_list,
@@ -11,6 +9,7 @@ use grapevine_config::{parse_name, parse_seed};
 use grapevine_data::{ServiceError, to_api};
 use grapevine_model::{InvalidGrant, Role, ScopePrefixes};
 use grapevine_secret::NodeKind;
+use grapevine_util::network::is_loopback;
 
 use crate::token_rights::read_role;
 
@@ -100,6 +99,13 @@ pub(super) fn read_prefixes(
     ScopePrefixes::new(read, write).map_err(|error| ServiceError::invalid(field, error.to_string()))
 }
 
+/// Warns of the prefixes that end within a name.
+pub(super) fn prefix_warnings(scope: &ScopePrefixes) -> impl Iterator<Item = String> {
+    let prefixes = scope.read.iter().chain(&scope.write);
+    let open = prefixes.filter(|prefix| prefix.ends_with(char::is_alphanumeric));
+    open.map(|prefix| format!("the prefix {prefix} also includes {prefix}0; end it with `/`"))
+}
+
 pub(super) fn scope_info(prefixes: &ScopePrefixes) -> LeafScope {
     let ScopePrefixes { read, write } = prefixes.clone();
     LeafScope { read, write }
@@ -142,16 +148,10 @@ pub(super) fn loopback_warning(seeds: &[String]) -> Option<String> {
         let warning = "no hub has a network address yet; invite or join with `--seed HOST:PORT`";
         return Some(warning.to_owned());
     }
-    let is_loopback = |seed: &&str| {
-        seed.starts_with("localhost:")
-            || seed
-                .parse::<SocketAddr>()
-                .is_ok_and(|addr| addr.ip().is_loopback())
-    };
     let local: Vec<&str> = seeds
         .iter()
         .map(String::as_str)
-        .filter(is_loopback)
+        .filter(|seed| is_loopback(seed))
         .collect();
     (!local.is_empty()).then(|| {
         format!(

@@ -4,9 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use derive_more::Constructor;
 use grapevine_access::{AccessEnded, Grants};
-use grapevine_api::{InvitationDraft, LeafScope, LockOutReport, NewInvitation, ScopeBody};
+use grapevine_api::{InvitationDraft, LockOutReport, NewInvitation};
 use grapevine_cluster::registry::{InvitationId, InvitationState, RegistryError};
-use grapevine_config::parse_name;
 use grapevine_data::{Caller, Page, PageBuilder, PageRequest, ServiceError, to_api};
 use grapevine_model::{Collection, EntityId, Role};
 use grapevine_requests::LocalNode;
@@ -16,7 +15,7 @@ use grapevine_telemetry::metrics::{Exposition, to_f64};
 use tokio::time::{Instant, sleep};
 
 use crate::invitation_terms::{
-    default_seeds, info, loopback_warning, read_prefixes, read_seeds, read_terms, scope_info,
+    default_seeds, info, loopback_warning, prefix_warnings, read_seeds, read_terms,
 };
 
 /// A lock-out waits this long for the links of the leaf to close.
@@ -26,8 +25,8 @@ const DISCONNECT_PERIOD: Duration = Duration::from_millis(200);
 /// Lets machines join the cluster, and locks leaves out.
 #[derive(Constructor)]
 pub struct Invitations {
-    local: Arc<LocalNode>,
-    grants: Grants,
+    pub(super) local: Arc<LocalNode>,
+    pub(super) grants: Grants,
     router: Arc<Router>,
 }
 
@@ -74,9 +73,19 @@ impl Invitations {
             && !entry.replaces.is_empty()
         {
             warnings.push(format!(
-                "a node has already joined as {name}; its key ends when another machine uses this \
-                 invitation"
+                "a node has already joined as {name}; its key and its own access token end when \
+                 another machine uses this invitation. The tokens from `token new --leaf {name}` \
+                 stay valid, so after a theft first run `grapevine cluster forget {name} --revoke`"
             ));
+        }
+        match &entry.terms.scope {
+            Some(scope) => warnings.extend(prefix_warnings(scope)),
+            None if entry.terms.kind == NodeKind::Leaf && self.has_scopes() => {
+                let warning = "this leaf gets all data, although other leaves have a scope; to \
+                    limit it, revoke this invitation, and invite with --read and --write";
+                warnings.push(warning.to_owned());
+            }
+            None => {}
         }
         if entry.terms.scope.is_some() && !self.grants.has_tokens()? {
             let warning = "this cluster has no access tokens, so a leaf can still use all data \
@@ -91,6 +100,7 @@ impl Invitations {
             hub_key,
             secret,
             write_prefixes: entry.terms.scope.clone().map(|scope| scope.write),
+            discover: node.discovers,
         };
         Ok(NewInvitation {
             info: info(&registry.read().await?, id, &entry, entry.created_ms),
@@ -132,26 +142,6 @@ impl Invitations {
         audited.record(revoked.map_err(registry_error))
     }
 
-    /// Replaces the read prefixes of the leaf `name`.
-    pub async fn set_scope(
-        &self,
-        caller: &Caller,
-        name: &str,
-        body: ScopeBody,
-    ) -> Result<LeafScope, ServiceError> {
-        self.local.require_hub_admin(caller)?;
-        let read = read_prefixes(body.read, Vec::new())?;
-        let _writing = self.local.begin_writing()?;
-        let id = EntityId::new(Collection::Members, name)?;
-        let unknown = |_| registry_error(RegistryError::UnknownScope(name.to_owned()));
-        let name = parse_name(name).map_err(unknown)?;
-        let audited = caller.begin(Role::Admin, "members scope").with_entity(&id);
-        let changed = self.local.registry().set_read_prefixes(name, read).await;
-        Ok(scope_info(
-            &audited.record(changed.map_err(registry_error))?,
-        ))
-    }
-
     /// Removes a leaf, and revokes its key, its invitation and its access tokens. `leaf` is its
     /// name, its key or its replica id.
     pub async fn lock_out(
@@ -167,6 +157,56 @@ impl Invitations {
             .with_entity(&id);
         let result = self.revoke_and_evict(leaf).await;
         audited.record(result)
+    }
+
+    /// Lets the leaf `name` send its last writes and leave, and then locks it out. Ends nothing
+    /// unless the leaf confirms that within `wait`.
+    pub async fn close(
+        &self,
+        caller: &Caller,
+        name: &str,
+        wait: Duration,
+    ) -> Result<LockOutReport, ServiceError> {
+        self.local.require_hub_admin(caller)?;
+        self.local.require_cluster()?;
+        let unconfirmed = |reason: &str| {
+            ServiceError::NotConverged(format!(
+                "the leaf {name} {reason}, so its key and its tokens still work; try again later, \
+                 or give its unsent writes up with `grapevine cluster forget {name} --revoke`"
+            ))
+        };
+        let mut members = self.local.cluster.known_members().await;
+        members.retain(|member| member.leaf && member.name == name);
+        let replica = match &members[..] {
+            [] => return Err(registry_error(RegistryError::UnknownLeaf(name.to_owned()))),
+            [leaf] if leaf.alive => leaf.replica,
+            [_] => return Err(unconfirmed("is not connected")),
+            _ => return Err(unconfirmed("has several entries in the member list")),
+        };
+        let registry = self.local.registry();
+        let requested = registry.set_closing(name, replica, true).await;
+        requested.map_err(registry_error)?;
+        let deadline = Instant::now() + wait;
+        while !registry.has_left(name, replica).await? {
+            if Instant::now() >= deadline {
+                let withdrawn = registry.set_closing(name, replica, false).await;
+                withdrawn.map_err(registry_error)?;
+                return Err(unconfirmed(
+                    "has not confirmed that the hubs have all its writes",
+                ));
+            }
+            sleep(DISCONNECT_PERIOD).await;
+        }
+        // The leaf ends its link itself, when it knows that the hubs have its confirmation.
+        self.wait_for_disconnect(name).await;
+        self.lock_out(caller, name).await
+    }
+
+    async fn wait_for_disconnect(&self, name: &str) {
+        let deadline = Instant::now() + DISCONNECT_TIMEOUT;
+        while Instant::now() < deadline && self.is_live_leaf(name).await {
+            sleep(DISCONNECT_PERIOD).await;
+        }
     }
 
     async fn revoke_and_evict(&self, leaf: &str) -> Result<LockOutReport, ServiceError> {
@@ -186,10 +226,7 @@ impl Invitations {
         let mut members = 0;
         if !revoked.has_namesake {
             // A leaf that hears of its eviction would enter the member list again.
-            let deadline = Instant::now() + DISCONNECT_TIMEOUT;
-            while Instant::now() < deadline && self.is_live_leaf(&revoked.name).await {
-                sleep(DISCONNECT_PERIOD).await;
-            }
+            self.wait_for_disconnect(&revoked.name).await;
             let evicted = registry.evict_leaves(&revoked.name).await;
             members = evicted.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
         }
@@ -201,6 +238,10 @@ impl Invitations {
             members,
             others: revoked.others.into_iter().collect(),
         })
+    }
+
+    fn has_scopes(&self) -> bool {
+        self.local.store.snapshot().state().scopes().is_some()
     }
 
     async fn is_live_leaf(&self, name: &str) -> bool {
@@ -231,7 +272,7 @@ impl Invitations {
     }
 }
 
-fn registry_error(error: RegistryError) -> ServiceError {
+pub(super) fn registry_error(error: RegistryError) -> ServiceError {
     match error {
         RegistryError::NoSecret
         | RegistryError::NameOfHub(_)

@@ -39,10 +39,12 @@ pub(crate) struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Returns a reader of all data. It shows the earlier writes of the admin.
+    /// Returns a reader of all data. It shows the earlier writes of the admin. The job has its own
+    /// entry in the audit log, so its reads have none.
     pub(crate) async fn reader(&self) -> Result<Reader, ServiceError> {
         self.caller.check_valid()?;
-        self.jobs.reads.read(self.caller, &self.session).await
+        let reader = self.jobs.reads.read(self.caller, &self.session).await?;
+        Ok(reader.without_read_audit())
     }
 
     pub(crate) async fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
@@ -50,7 +52,7 @@ impl Job<'_> {
             .reads
             .read_entity(self.caller, &self.session, id)
             .await?
-            .entity(id)
+            .unaudited_entity(id)
     }
 
     /// Returns the results of `select` for one page, and moves `request` to the next page. Its

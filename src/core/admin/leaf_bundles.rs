@@ -58,7 +58,7 @@ impl Bundles {
             let is_hub = members
                 .members()?
                 .iter()
-                .any(|(_, member)| member.name == name && !member.metered);
+                .any(|(_, member)| member.name == name && !member.is_leaf);
             if key.is_some() || is_hub || !has_secret {
                 return Ok(key);
             }

@@ -19,6 +19,7 @@ mod purge;
 mod rebalance;
 mod recovery;
 mod schemas;
+mod scopes;
 mod secret_rotation;
 mod token_rights;
 mod tokens;

@@ -37,6 +37,7 @@ impl SchemaAdmin {
             ..request
         };
         Reader::new(caller, view)
+            .without_read_audit()
             .list(Collection::Tokens, request, move |_, id, entity| {
                 entry(&snapshot, id, entity)
                     .as_ref()

@@ -87,14 +87,12 @@ impl Tokens {
     /// Finds the leaf for a new access token. With a mistyped name, the token would never end.
     async fn leaf_binding(&self, name: String) -> Result<LeafBinding, ServiceError> {
         let registry = self.local.registry().read().await?;
-        if registry.is_invited(&name, self.local.registry().time_ms(self.local.now_ms())) {
-            return Ok(LeafBinding { name, key: None });
-        }
         let owner = registry
             .owners(&name)
             .find(|(_, entry)| entry.is_valid_leaf());
         let key = owner.map(|(key, _)| *key.bytes());
-        if key.is_none() {
+        let now_ms = self.local.registry().time_ms(self.local.now_ms());
+        if key.is_none() && !registry.is_invited(&name, now_ms) {
             let detail = format!("no leaf has the name {name:?}; invite it first");
             return Err(ServiceError::invalid("leaf", detail));
         }
@@ -141,6 +139,7 @@ impl Tokens {
         let tokens = Reader::new(caller, DataView::Local(self.local.store.snapshot()));
         let epoch = self.grants.epoch()?;
         let grants = self.grants.clone();
+        let tokens = tokens.without_read_audit();
         let tokens = tokens.list(Collection::Tokens, request, move |_, id, _| {
             let grant = GrantId::parse(id.key()).map_or(Ok(None), |id| grants.find(id))?;
             let info = grant.map(|grant| info(&grant, grant.is_suspended(epoch)));

@@ -11,7 +11,9 @@ use grapevine_crdt::raw::Fence;
 use grapevine_data::{
     Caller, Command, MAX_PAGE_LIMIT, ServiceError, Write, check_lease, holder_id, read_holder,
 };
-use grapevine_model::{Collection, EntityId, HolderRecord, PartitionId, Role, UnbindRules};
+use grapevine_model::{
+    Collection, EntityId, HolderRecord, Mutation, PartitionId, Role, UnbindRules,
+};
 use grapevine_requests::{Confirmations, Session};
 use grapevine_store::{BatchWriter, WriteMode};
 use grapevine_util::future::BoxFuture;
@@ -69,19 +71,20 @@ impl Unbinding {
                     return Err(ServiceError::invalid("body", detail));
                 }
             };
-            let audited =
-                (!body.dry_run).then(|| caller.begin(Role::Admin, operation).with_entity(&subject));
+            // A dry run changes nothing, but its report names keys.
+            let audited = if body.dry_run {
+                caller.begin_read("preview unbind")
+            } else {
+                caller.begin(Role::Admin, operation)
+            };
+            let audited = audited.with_entity(&subject);
             let mut unbind = UnbindJob {
                 unbinding: self,
                 job: self.jobs.begin(caller, session),
                 epoch: None,
                 report: UnbindReport::default(),
             };
-            let result = Box::pin(unbind.run(body)).await;
-            if let Some(audited) = audited {
-                audited.end(&result);
-            }
-            result?;
+            audited.record(Box::pin(unbind.run(body)).await)?;
             Ok((unbind.report, unbind.job.finish().await?))
         })
     }
@@ -208,8 +211,9 @@ fn begin_epoch(
     if let Some(lease) = &body.reset {
         let holder = read_holder(batch.rows(), lease)?;
         epoch = epoch.max(holder.0.epoch().saturating_add(1));
-        batch.write_under(Some(&Fence::unbound(epoch)), &holder_id(lease)?, |edit| {
-            Ok::<_, ServiceError>((vec![HolderRecord::cell(edit.dot, edit.time)], ()))
+        batch.write(&holder_id(lease)?, |edit| {
+            let cells = Mutation::from(vec![HolderRecord::cell(edit.dot, edit.time)]);
+            Ok::<_, ServiceError>((cells.under(Some(Fence::unbound(epoch))), ()))
         })?;
     }
     let rule = (body.prefix.as_deref(), body.reset.as_deref());

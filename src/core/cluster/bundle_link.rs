@@ -128,7 +128,10 @@ impl BundleLink {
         }
         if let Some(evictions) = check.evictions_to_clear {
             self.finish_rejoin(&evictions).map_err(to_bundle_error)?;
-            tracing::info!(from = stats.from, "this node was evicted and has rejoined");
+            tracing::info!(
+                from = stats.from,
+                "this node was forgotten and has rejoined"
+            );
         }
         if is_trusted && let Some(mut exporter) = check.exporter {
             // A standalone node that exchanges bundles is no longer alone, so a cluster begins.

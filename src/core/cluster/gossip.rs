@@ -1,5 +1,16 @@
 //! Gossip: which nodes there are, and their addresses.
 //!
+//! The library [chitchat](https://docs.rs/chitchat) does the work. Each node publishes its name,
+//! its replica id and its two addresses. In each round, chitchat compares what it knows with a few
+//! random nodes, and sometimes with a seed, so one seed is enough to learn of all nodes. It also
+//! counts heartbeats, and suspects a node that is silent for unusually long.
+//!
+//! Gossip carries no user data: that is the job of the sync engine. This module starts chitchat,
+//! and gives it a transport that encrypts with the cluster secret.
+//!
+//! Sources: van Renesse et al., "Efficient Reconciliation and Flow Control for Anti-Entropy
+//! Protocols" (2008); Hayashibara et al., "The φ Accrual Failure Detector" (2004).
+//!
 //! `datagram` encodes a message, and `sealed_datagram` an encrypted one. `sealer` encrypts,
 //! decrypts and refuses replays. `socket` sends and receives, and `seeds` resolves host names.
 
@@ -21,7 +32,7 @@ use tokio::{net::UdpSocket, sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
-use super::{driver::Driver, transport::NetworkSwitch};
+use super::{FoundHubs, driver::Driver, transport::NetworkSwitch};
 use crate::{
     gossip::{
         sealer::{RandomValues, Sealer},
@@ -112,6 +123,8 @@ struct Shared {
     advertised: watch::Sender<String>,
     /// The addresses to which nothing is sent.
     excluded: watch::Sender<BTreeSet<SocketAddr>>,
+    /// The addresses that discovery has found.
+    found: Mutex<FoundHubs>,
     /// The number of other nodes that gossip.
     others: watch::Sender<usize>,
 }
@@ -128,6 +141,7 @@ impl Gossip {
             current: Mutex::new(None),
             advertised: watch::Sender::default(),
             excluded: watch::Sender::default(),
+            found: Mutex::default(),
             others: watch::Sender::default(),
         };
         Self {
@@ -204,6 +218,11 @@ impl Gossip {
             }
         }
         self.shared.excluded.send_replace(excluded);
+    }
+
+    /// Sets the addresses that discovery has found. They count as seeds.
+    pub fn set_found(&self, found: FoundHubs) {
+        *lock(&self.shared.found) = found;
     }
 
     /// Sets the number of other nodes that gossip. The more there are, the rarer the exchanges.
@@ -361,7 +380,7 @@ async fn supervise(
                     () = stopping.cancelled() => None,
                     _ = addresses.changed() => None,
                     ended = handle.termination_watcher() => Some(ended),
-                    () = greet(&handle, &seeds, &shared.config) => None,
+                    () = greet(&handle, &seeds, &shared) => None,
                 };
                 let Some(ended) = ended else {
                     let _already_over = handle.shutdown().await;
@@ -378,11 +397,13 @@ async fn supervise(
 
 /// Gossips with the seeds that are not known to be alive. After the quick rounds, chitchat itself
 /// contacts those given by IP address.
-async fn greet(handle: &ChitchatHandle, seeds: &Seeds, config: &GossipConfig) {
+async fn greet(handle: &ChitchatHandle, seeds: &Seeds, shared: &Shared) {
+    let config = &shared.config;
     let chitchat = handle.chitchat();
     let mut quick_rounds = QUICK_ROUNDS;
     loop {
         let mut unreached = seeds.addresses();
+        unreached.extend(lock(&shared.found).iter());
         let mut pause = config.interval;
         if quick_rounds > 0 {
             quick_rounds -= 1;

@@ -5,7 +5,8 @@
 //! ([`MemberList`]) is a replicated collection like any other. It says which nodes belong to the
 //! cluster. Its entries are keyed by replica id, and a new incarnation removes the entries of
 //! earlier ones. The reports of the sync engine say which members are alive. `founding` decides
-//! whether a new node begins a cluster, or waits for its own.
+//! whether a new node begins a cluster, or waits for its own. On a local network, [`Discovery`]
+//! can take the place of seeds.
 //!
 //! The layers above use all of it through [`ClusterView`], and send requests to other nodes by
 //! [`calls`].
@@ -22,6 +23,7 @@
 mod bundle_link;
 pub mod calls;
 mod copy;
+mod discovery;
 pub mod driver;
 mod entries;
 mod founding;
@@ -38,6 +40,7 @@ mod view;
 
 pub use bundle_link::BundleLink;
 pub use copy::{cluster_of_copy, make_copy};
+pub use discovery::{Discovery, FoundHubs};
 pub use driver::{Alarms, Health, RefusedStatus};
 pub use founding::{expect_cluster, found_cluster, found_with_seeds, start_without_seeds};
 pub use gossip::datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
@@ -52,7 +55,7 @@ pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
 pub use names::name_list;
-pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
+pub use shard_map::{LEAF_WITH_LAYOUT, ShardMap, ShardNode};
 pub use view::{
     ClusterControl, ClusterView, ForgetError, LeaveError, MemberStatus, MemberView, NodeStatus,
     Route, TransferStatus,

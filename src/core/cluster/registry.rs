@@ -1,7 +1,7 @@
 //! The registry: the invitations of a cluster, and the keys that have joined with them.
 //!
 //! It is replicated data that only hubs write. `join` decides who may join, by a link or by a
-//! bundle. `admin` creates invitations and locks leaves out.
+//! bundle. `admin` creates invitations and locks leaves out. `scopes` changes their prefixes.
 //!
 //! Invariants: an entry counts only with a MAC under the hubs' key, so a new hubs' key ends all
 //! entries. No entry has a secret. A revocation wins every merge. One hub never accepts too many
@@ -12,12 +12,14 @@
 
 mod admin;
 mod bundle_grant;
+mod closing;
 mod entry;
 mod handle;
 mod join;
 mod joining_hubs;
 mod late_joins;
 mod node_token;
+mod scopes;
 mod snapshot;
 mod writes;
 
@@ -25,4 +27,5 @@ pub use admin::{LockOut, RegistryError};
 pub use bundle_grant::BundleGrant;
 pub use entry::{InvitationEntry, InvitationId, InvitationTerms, KeyEntry, describe_entry};
 pub use handle::{KeyState, Registry};
+pub use scopes::{PrefixAddition, WritePrefixes};
 pub use snapshot::{InvitationState, RegistrySnapshot};

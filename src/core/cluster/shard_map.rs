@@ -7,8 +7,8 @@ use grapevine_model::{
 };
 use uuid::Uuid;
 
-/// The error of a metered node in a cluster with a layout.
-pub const METERED_WITH_LAYOUT: &str = "this node has a metered link, but its cluster is sharded and \
+/// The error of a leaf in a cluster with a layout.
+pub const LEAF_WITH_LAYOUT: &str = "this node has a metered link, but its cluster is sharded and \
     needs direct links between all members; set `link` to `normal`, or remove the node";
 
 /// The state of one member, as this node last heard of it.
@@ -130,7 +130,7 @@ impl ShardMap {
         match self.nodes.get(&store) {
             None => "removed",
             Some(node) if !node.is_up => "down",
-            Some(node) if node.is_evicted => "evicted",
+            Some(node) if node.is_evicted => "forgotten",
             Some(node) if node.condition.is_writable() && !node.present.contains(partition) => {
                 "bootstrapping"
             }

@@ -26,6 +26,8 @@ pub struct NodeStatus {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
+    /// True if it announces itself on the local network, or looks for hubs there.
+    pub discovers: bool,
     /// The root digest of its data.
     pub root: Root,
     /// The time since its start.
@@ -130,7 +132,7 @@ pub enum ForgetError {
     #[error("the member is alive; stop it first")]
     Alive,
     /// This node is a leaf, and does not know which members are alive.
-    #[error("a leaf cannot remove a member; run the command on a hub")]
+    #[error("a leaf cannot forget a member; run the command on a hub")]
     Leaf,
     /// The member list could not be written.
     #[error("{0}")]
@@ -169,6 +171,14 @@ pub trait MemberView: Send + Sync + 'static {
     /// Like [`Self::members`], but asks nobody. A leaf knows only of its hub that it is alive.
     async fn known_members(&self) -> Vec<MemberStatus> {
         self.members().await
+    }
+
+    /// Returns those of the [`Self::known_members`] that can be reached now. In a fleet with many
+    /// shops away, this is much cheaper.
+    async fn reachable_members(&self) -> Vec<MemberStatus> {
+        let mut members = self.known_members().await;
+        members.retain(|member| member.alive);
+        members
     }
 
     /// Returns the members that are not known to be down. A leaf whose hub does not respond knows

@@ -7,7 +7,7 @@ use std::{
     path::PathBuf,
 };
 
-use grapevine_model::{RightTemplate, WriteConcern};
+use grapevine_model::{FolderPattern, RightTemplate, WriteConcern};
 use grapevine_secret::Invitation;
 use ipnet::IpNet;
 use tracing_subscriber::EnvFilter;
@@ -238,6 +238,18 @@ pub(super) fn right_template() -> CheckedParser<RightTemplate> {
         "up to {MAX_LIST_VALUES} prefixes such as `users/{{sub}}/` or `maps:teams/{{team}}/`, with a slash after each claim"
     );
     allowed(description, RightTemplate::parse)
+}
+
+/// One of several patterns of shared folders.
+pub(super) fn folder_pattern() -> CheckedParser<FolderPattern> {
+    let description =
+        format!("up to {MAX_LIST_VALUES} patterns that end in `*/`, such as `users/*/boards/*/`");
+    allowed(description, FolderPattern::parse)
+}
+
+/// One of several claims.
+pub(super) fn claim_name() -> CheckedParser<String> {
+    text("names of claims, such as `email`", |text| !text.is_empty())
 }
 
 /// The form of a region's code. The address book checks that the region exists.

@@ -63,6 +63,9 @@ pub enum ConfigError {
          claim could reach the keys of another user; begin them with different words"
     )]
     CollidingTemplates(String, String),
+    /// The setting `jwt_share` breaks a rule.
+    #[error(transparent)]
+    Shares(#[from] grapevine_model::InvalidShares),
     /// The settings file cannot be read.
     #[error("cannot read the settings file {}: {source}", path.display())]
     Unreadable {
@@ -128,13 +131,20 @@ pub enum ConfigError {
     /// The node would accept peers from a network without a secret.
     #[error(
         "`peer` = `{address}` is not a loopback address and there is no cluster secret, so anyone who reaches it could write; \
-         make a secret with `grapevine secret new`, and give it to every node with `cluster_secret_file` \
+         {} with `cluster_secret_file` \
          (--cluster-secret-file FILE) or the environment variable {SECRET_VARIABLE}; or use --insecure if everyone on this \
-         network may write"
+         network may write",
+        if *has_data {
+            "give this node the secret of its cluster (`grapevine init` makes one if it never had any)"
+        } else {
+            "make a secret with `grapevine secret new`, and give it to every node"
+        }
     )]
     Unsealed {
         /// The value of the setting `peer`, which is not a loopback address.
         address: SocketAddr,
+        /// True if the node has a store. A new secret would cut it off from its cluster.
+        has_data: bool,
     },
     /// The environment variable for the cluster secret is invalid. The message does not repeat its
     /// value.

@@ -5,7 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use grapevine_model::{FeatureSet, Retention, RightTemplate, WriteConcern};
+use grapevine_model::{
+    FeatureSet, FolderPattern, Retention, RightTemplate, SharedFolders, WriteConcern,
+};
 use grapevine_secret::{CREDENTIAL_FILE, Invitation, LeafCredential, NodeKind, Secrets};
 use ipnet::IpNet;
 use serde::{Serialize, Serializer};
@@ -14,15 +16,15 @@ use serde_json::Value;
 use super::{
     ConfigError, Origin, SetupDir,
     allowed::{
-        address, choice, claim_value, invitation, is_hub_url, key_source, locale, name, network,
-        node_url, number, origin, path, reachable, reachable_host, region, right_template, seed,
-        switch, write_concern,
+        address, choice, claim_name, claim_value, folder_pattern, invitation, is_hub_url,
+        key_source, locale, name, network, node_url, number, origin, path, reachable,
+        reachable_host, region, right_template, seed, switch, write_concern,
     },
     error::SECRET_VARIABLE,
     setting::{settings, text_of},
 };
 
-/// The changes that are logged under the target `audit`.
+/// The operations that are logged under the target `audit`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AuditLog {
     /// None.
@@ -32,6 +34,8 @@ pub enum AuditLog {
     Admin,
     /// Every write as well.
     Writes,
+    /// Every write and every read as well.
+    Reads,
 }
 
 /// The cost of a node's network connection.
@@ -103,6 +107,9 @@ settings! {
     /// Peer addresses of nodes to join through, or for a leaf also URLs of hubs; repeat the flag,
     /// or separate them with commas
     seeds as "seed": Vec<String>, "HOST:PORT", seed();
+    /// Find hubs on the local network by mDNS, and announce this hub there; only `init` and
+    /// `new_cluster` then found a cluster
+    discover: bool = false, "BOOL", switch();
     /// Found a new cluster without waiting for the seeds; use it for one start of one node, and
     /// only if no cluster exists yet
     new_cluster: bool = false, "BOOL", switch();
@@ -115,8 +122,8 @@ settings! {
     /// Accept leaves on the HTTP port too, over a WebSocket, so that their seed can be a URL; needs
     /// a cluster secret
     websocket_peers: bool = false, "BOOL", switch();
-    /// Mark the node as short-lived: it leaves the cluster when it stops, is evicted after a minute
-    /// of silence, and counts in no majority of the other nodes
+    /// Mark the node as short-lived: it leaves the cluster when it stops, is forgotten after a
+    /// minute of silence, and counts in no majority of the other nodes
     ephemeral: bool = false, "BOOL", switch();
     /// Name for the nodes that fail or are cut off together; sharding puts the copies of a
     /// partition into different zones
@@ -141,7 +148,7 @@ settings! {
     ["Replication"]
     /// Largest allowed difference between the clocks of two nodes
     max_clock_skew_ms: u64 = 60_000, "MS", number(1_000..=3_600_000, "milliseconds");
-    /// How long a member may be silent, while this hub reaches most hubs, before it is evicted
+    /// How long a member may be silent, while this hub reaches most hubs, before it is forgotten
     max_offline_s: u64 = 2_592_000, "S", number(10..=315_360_000, "seconds");
     /// Number of replicas that make a write durable before the response, if the request names none
     write_concern: WriteConcern = 1, "REPLICAS", write_concern();
@@ -240,10 +247,15 @@ settings! {
     /// Allow addresses other than loopback without any protection
     insecure: bool = false, "BOOL", switch();
     /// What is logged under the target `audit`: nothing (off), changes that need an admin token and
-    /// refused attempts (admin), or also every write (writes)
+    /// refused attempts (admin), also every write (writes), or also every read (reads)
     #[serde(skip)]
     audit_log: AuditLog = "admin", "WHAT",
-        choice(&[("off", AuditLog::Off), ("admin", AuditLog::Admin), ("writes", AuditLog::Writes)]);
+        choice(&[
+            ("off", AuditLog::Off),
+            ("admin", AuditLog::Admin),
+            ("writes", AuditLog::Writes),
+            ("reads", AuditLog::Reads),
+        ]);
 
     ["Contacts"]
     /// Region of phone numbers that are written without a country code
@@ -290,6 +302,12 @@ settings! {
     /// Prefixes under which a user may only read; repeat the flag, or separate them with commas
     #[serde(skip)]
     jwt_read: Vec<RightTemplate>, "TEMPLATE", right_template();
+    /// Folders that users can share; the map with the name of a folder lists its members
+    #[serde(skip)]
+    jwt_share: Vec<FolderPattern>, "PATTERN", folder_pattern();
+    /// Claims by which a folder can name its members; without any, they are sub and email
+    #[serde(skip)]
+    jwt_share_claims: Vec<String>, "CLAIM", claim_name();
 
     [no settings]
     /// The secrets that the node shares with its cluster. It sends with the first one. They are no
@@ -346,6 +364,18 @@ impl NodeConfig {
         self.leaf.is_none() && self.cluster_secrets.accept_anybody()
     }
 
+    /// Returns true for a leaf. A node is one exactly if its link is metered.
+    #[must_use]
+    pub fn is_leaf(&self) -> bool {
+        self.link == LinkKind::Metered
+    }
+
+    /// Returns true if the node looks for an existing cluster, at its seeds or by discovery.
+    #[must_use]
+    pub fn looks_for_cluster(&self) -> bool {
+        !self.seeds.is_empty() || self.discover
+    }
+
     /// Returns the directory with the files of `init` or of a join.
     #[must_use]
     pub fn setup(&self) -> SetupDir {
@@ -366,7 +396,7 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// Checks every setting, for a program that wrote the fields itself. Opens no file and resolves
+    /// Checks every setting, for a program that wrote the fields itself. Reads no file and resolves
     /// no name.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let values = serde_json::to_value(self).expect("the fields are plain values");
@@ -415,7 +445,7 @@ impl NodeConfig {
 
     /// Checks that the node has the secret or the key that its other settings need.
     fn check_peers(&self) -> Result<(), ConfigError> {
-        if self.link == LinkKind::Metered && !self.cluster_secrets.is_empty() {
+        if self.is_leaf() && !self.cluster_secrets.is_empty() {
             // The advice to remove the secret would be harmful on a hub.
             if self.cluster_secret_file == Some(self.setup().cluster_secret()) {
                 return Err(ConfigError::Needs {
@@ -441,8 +471,18 @@ impl NodeConfig {
                          it with --join and a new invitation",
             });
         }
+        if self.discover && self.accepts_any_peer() {
+            return Err(ConfigError::Needs {
+                given: "`discover`",
+                needed: "the secret of its cluster, without `none`; use --join with an \
+                         invitation, or `grapevine init --discover` for a new cluster",
+            });
+        }
         if !self.peer.ip().is_loopback() && self.accepts_any_peer() && !self.insecure {
-            return Err(ConfigError::Unsealed { address: self.peer });
+            return Err(ConfigError::Unsealed {
+                address: self.peer,
+                has_data: self.data.join("data.redb").exists(),
+            });
         }
         self.check_websockets()
     }
@@ -503,7 +543,20 @@ impl NodeConfig {
                 ));
             }
         }
+        if self.jwt_share.is_empty() && !self.jwt_share_claims.is_empty() {
+            return Err(ConfigError::Alone {
+                given: "jwt_share_claims",
+                missing: "jwt_share",
+            });
+        }
+        SharedFolders::new(&self.jwt_share, &self.jwt_write)?;
         Ok(())
+    }
+
+    /// Returns the folders of `jwt_share`. Invalid settings, with which no node starts, give none.
+    #[must_use]
+    pub fn shared_folders(&self) -> SharedFolders {
+        SharedFolders::new(&self.jwt_share, &self.jwt_write).unwrap_or_default()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The setup directory: the files that `grapevine init` and a join save for later starts.
+//! The setup directory: the files that `init`, `restore` and a join save for later starts.
 //!
 //! It can be outside the data directory. A hub that loses its data then still requires tokens, and
 //! still has the secret that opens its backups.
@@ -28,6 +28,9 @@ impl SetupDir {
     /// The directory of the systemd service.
     pub const SYSTEM: &str = "/etc/grapevine/setup";
 
+    /// The address on which a hub listens for peers, once it is set up.
+    pub const HUB_PEER: &str = "0.0.0.0:7901";
+
     pub(super) fn new(setting: Option<&Path>, data: &Path) -> Self {
         Self(setting.map_or_else(|| data.join("setup"), Path::to_owned))
     }
@@ -56,7 +59,7 @@ impl SetupDir {
         self.0.join("admin.token")
     }
 
-    /// The access token that the node got when it joined.
+    /// The access token that the node got when it joined, or was restored.
     #[must_use]
     pub fn token(&self) -> PathBuf {
         self.0.join("token")
@@ -74,6 +77,19 @@ impl SetupDir {
         self.0.join("used_invitations")
     }
 
+    /// An empty file from `init`, which the first start removes. Only that start may found a
+    /// cluster by itself, if the node uses discovery.
+    #[must_use]
+    pub fn first_start(&self) -> PathBuf {
+        self.0.join("first_start")
+    }
+
+    /// The id of the invitation of a leaf that an admin has closed.
+    #[must_use]
+    pub fn closed(&self) -> PathBuf {
+        self.0.join("closed")
+    }
+
     /// The URL at which commands on this machine reach the node.
     #[must_use]
     pub fn url(&self) -> PathBuf {
@@ -84,7 +100,7 @@ impl SetupDir {
     pub fn save_hub_settings(&self, values: SettingValues) -> io::Result<()> {
         let defaults = [
             ("http", "0.0.0.0:7801".into()),
-            ("peer", "0.0.0.0:7901".into()),
+            ("peer", Self::HUB_PEER.into()),
             ("require_token", true.into()),
             ("websocket_peers", true.into()),
         ];

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use grapevine_api::Change;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, map::Map, offline_edit::without_duplicates};
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{Features, VersionSigner};
 
@@ -12,6 +14,15 @@ const MAX_INLINE_BYTES: usize = 65_536;
 
 /// A larger change is sent without its value.
 const MAX_CHANGE_BYTES: usize = 1_048_576;
+
+/// A change whose value is printed already.
+pub type RawChange = Change<Box<RawValue>>;
+
+/// Returns the change of the entity `id`, which now has `value` or was deleted.
+pub fn raw_change(id: &EntityId, value: Option<impl Serialize>) -> RawChange {
+    let print = |value| to_raw_value(&value).expect("each value of the API has a JSON text");
+    Change::new(id.collection().name(), id.key(), value.map(print))
+}
 
 /// The inputs from which a collection shows the value of a change.
 pub struct ChangeFormat<'a> {
@@ -42,7 +53,7 @@ impl ChangeRenderer {
         entity: &Entity,
         now_ms: u64,
         max_value_bytes: usize,
-    ) -> Option<Change> {
+    ) -> Option<RawChange> {
         // An offline client would base its next edits on a value that it has replaced itself.
         let entity = &*without_duplicates(id.collection(), entity);
         let Some(collection) = self.features.collection_type(id.collection()) else {

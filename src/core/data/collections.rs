@@ -7,7 +7,7 @@ pub(crate) mod maps;
 pub(crate) mod sets;
 pub(crate) mod topics;
 
-use grapevine_api::{Change, EditBody, WriteBody};
+use grapevine_api::{EditBody, WriteBody};
 use grapevine_crdt::raw::{
     Dot, Entity, FieldCell, LwwMapView, OrMapView, SINGLE_VALUE_PREFIX, Timestamp, VersionVector,
 };
@@ -16,7 +16,7 @@ use grapevine_store::{Edit, Snapshot};
 use uuid::Uuid;
 
 use crate::{
-    ChangeFormat, Command, CommandWriter, Comparison, EntityOperation, Metadata, Reader,
+    ChangeFormat, Command, CommandWriter, Comparison, EntityOperation, Metadata, RawChange, Reader,
     RecoverCommand, ServiceError, invalid_metadata,
 };
 
@@ -38,7 +38,12 @@ pub trait CollectionType: Sync {
     fn read_edit(&self, id: Uuid, body: &mut EditBody) -> Result<EntityOperation, ServiceError>;
 
     /// Returns the change of an entity, with its current value; `None` if clients never see it.
-    fn change(&self, id: &EntityId, entity: &Entity, format: &ChangeFormat<'_>) -> Option<Change>;
+    fn change(
+        &self,
+        id: &EntityId,
+        entity: &Entity,
+        format: &ChangeFormat<'_>,
+    ) -> Option<RawChange>;
 
     /// Compares an entity of a backup with the current one. Returns `None` if the backup has only
     /// its deletion.

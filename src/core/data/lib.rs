@@ -28,7 +28,7 @@ mod schemas;
 pub mod to_api;
 pub mod write;
 
-pub use change::{ChangeFormat, ChangeRenderer};
+pub use change::{ChangeFormat, ChangeRenderer, RawChange, raw_change};
 pub use collections::{
     CollectionType, core_collection,
     counters::commands::CounterCommand,

@@ -12,6 +12,7 @@ pub mod outcome;
 mod path;
 pub(crate) mod path_prefix;
 pub mod query;
+mod shares;
 pub mod streamed;
 
 pub use api_request::{ApiRequest, ApiResult};

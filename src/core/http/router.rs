@@ -172,11 +172,12 @@ fn system_routes() -> Routes {
     let leave = Policy::ADMIN.with_extra_time(MAX_LEAVE_WAIT);
     Routes::default()
         .route(Policy::READ, routes!(members::get))
-        .route(Policy::ADMIN, routes!(members::forget))
+        .route(leave, routes!(members::forget))
         .route(Policy::ADMIN, routes!(invitations::create))
         .route(Policy::ADMIN, routes!(invitations::list))
         .route(Policy::ADMIN, routes!(invitations::revoke))
         .route(Policy::ADMIN, routes!(invitations::set_scope))
+        .route(Policy::ADMIN, routes!(invitations::add_write_prefixes))
         .route(convergence, routes!(members::convergence))
         .route(leave, routes!(members::leave))
         .route(Policy::READ, routes!(layout::get))

@@ -5,6 +5,8 @@
 
 pub(super) mod authorized_body;
 pub(super) mod body_file;
+pub(super) mod budgeted_body;
+pub(super) mod budgeted_response;
 pub(super) mod client_address;
 pub(super) mod cors;
 pub(super) mod departure;
@@ -12,8 +14,6 @@ pub(super) mod headers;
 pub(super) mod http2;
 pub(super) mod in_process;
 pub(super) mod meter;
-pub(super) mod metered_body;
-pub(super) mod metered_response;
 mod progress;
 pub(super) mod request_id;
 mod tracked_body;
@@ -57,7 +57,7 @@ use crate::{
     router::assemble,
     routes::FeatureRoutes,
     server::{
-        departure::WatchedStream, headers::MAX_HEADER_BYTES, metered_response::is_small,
+        budgeted_response::is_small, departure::WatchedStream, headers::MAX_HEADER_BYTES,
         tracked_body::TrackedBody,
     },
     state::HttpState,

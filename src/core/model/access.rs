@@ -12,5 +12,8 @@ pub(crate) mod registry_entry;
 pub(crate) mod right_template;
 pub(crate) mod role;
 pub(crate) mod scope;
+pub(crate) mod scope_filter;
+pub(crate) mod scope_prefixes;
+pub(crate) mod share;
 pub(crate) mod token_epoch;
 pub(crate) mod user_rule;

@@ -13,6 +13,7 @@ pub(crate) mod instant;
 pub mod json_size;
 pub mod kv;
 pub mod map;
+pub(crate) mod mutation;
 mod number;
 pub(crate) mod register;
 pub mod set;

@@ -25,14 +25,15 @@ pub use access::grant::{
 };
 pub use access::grant_id::GrantId;
 pub use access::key_pattern::KeyPattern;
-pub use access::leaf_scope::{
-    InvalidScope, LeafScope, LeafScopes, MAX_SCOPE_PREFIXES, ScopePrefixes,
-};
+pub use access::leaf_scope::{LeafScope, LeafScopes};
 pub use access::record_schema::{InvalidSchema, RecordSchema, Stamp};
 pub use access::registry_entry::{LeafBinding, RegistryEntry};
 pub use access::right_template::RightTemplate;
 pub use access::role::Role;
 pub use access::scope::{Limit, MAX_RIGHTS, Right, Scope};
+pub use access::scope_filter::{ScopeFilter, SplitPartition};
+pub use access::scope_prefixes::{InvalidScope, MAX_SCOPE_PREFIXES, ScopePrefixes};
+pub use access::share::{FolderMembers, FolderPattern, InvalidShares, SharedFolder, SharedFolders};
 pub use access::token_epoch::AccessTokenEpoch;
 pub use access::user_rule::UserRule;
 pub use collections::collection::{
@@ -65,6 +66,7 @@ pub use data::kv;
 pub use data::kv::kv_json;
 pub use data::map;
 pub use data::map::index::FieldIndex;
+pub use data::mutation::Mutation;
 pub use data::register::register_cell;
 pub use data::set;
 pub use data::topics::channel::{Channel, InvalidChannel};
@@ -105,7 +107,7 @@ pub use replication::hash::{short_hash, shorten};
 pub use replication::leaf_id::LeafId;
 pub use replication::leaf_rules::EVICTION_PREFIX;
 pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
-pub use replication::rejoin::{CellRewrite, Rejoin, RewriteKind};
+pub use replication::rejoin::{CellRewrite, EntityRange, Rejoin, RejoinKind, RewriteKind};
 pub use replication::rejoin_builder::{MAX_REJOIN_BYTES, RejoinBuilder, RejoinCause};
 pub use replication::{
     Claim, CommitRecord, Cursor, DeltaPage, EntityCells, IndexStep, Invalid, Op, Outcome,

@@ -27,7 +27,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier, map::MapConflicts};
+use super::{
+    CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier, Mutation, map::MapConflicts,
+};
 pub(crate) use duplicates::Duplicates;
 pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
 pub use edit_marker::{has_edit_marker, writes_of};
@@ -45,7 +47,7 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
         edit: &OfflineEdit,
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
-    ) -> (Vec<FieldCell>, EditOutcome);
+    ) -> (Mutation, EditOutcome);
 
     /// Returns what the operation adds to a counter, if it is a count.
     fn count(&self) -> Option<i128> {
@@ -55,6 +57,11 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
     /// Returns true if the operation says that its client did not have the entity.
     fn assumes_absence(&self) -> bool {
         false
+    }
+
+    /// Returns the earlier writes whose values `cell` has taken over, and names by their dots.
+    fn carried_writes(&self, _key: &FieldKey, _cell: &Cell) -> Vec<Dot> {
+        Vec::new()
     }
 
     /// Prepares an operation that creates the entity `id`. `region` is as in [`MergeContext`].
@@ -94,6 +101,8 @@ pub struct OfflineEdit {
     pub not_after_ms: Option<i64>,
     /// An earlier edit of the entity that the node must have.
     pub follows: Option<Uuid>,
+    /// The client's edits before this one count as seen only if the version has them.
+    pub own_since: Option<Uuid>,
     operation: Arc<dyn OfflineOperation>,
 }
 
@@ -197,6 +206,7 @@ impl OfflineEdit {
             is_version_trusted: true,
             not_after_ms: None,
             follows: None,
+            own_since: None,
             operation,
         }
     }
@@ -231,11 +241,11 @@ impl OfflineEdit {
 
     /// Applies the edit. Returns the cells of the write, and the result.
     #[must_use]
-    pub fn apply(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
+    pub fn apply(&self, context: MergeContext<'_>) -> (Mutation, EditOutcome) {
         let entity = context.entity;
         let is_unknown = |id| writes_of(id, entity).is_empty();
         if self.follows.is_some_and(is_unknown) && is_unknown(self.id) {
-            return (Vec::new(), EditOutcome::Behind);
+            return (Mutation::default(), EditOutcome::Behind);
         }
         let own = &self.own_writes(entity, context.own);
         let context = MergeContext { own, ..context };
@@ -244,7 +254,7 @@ impl OfflineEdit {
         if self.target.collection().rules().is_removed_whole && is_other() {
             // The entity that the client had read was removed and forgotten. Another one now has
             // its key.
-            return (Vec::new(), EditOutcome::Gone);
+            return (Mutation::default(), EditOutcome::Gone);
         }
         // A causal context needs all cells. The other collections use the observation instead.
         let seen = if self.target.collection().rules().is_removed_whole {
@@ -271,9 +281,14 @@ impl OfflineEdit {
             return seen;
         }
         // A context that covers a write also covers the earlier writes of its replica, and those
-        // may be somebody else's.
+        // may be somebody else's. Such a write may live on in a later cell.
+        let is_foreign = |dot: &Dot| !seen.covers(*dot) && !own.contains(dot);
+        let carried = entity
+            .cells()
+            .filter(|(_, cell)| is_foreign(&cell.dot))
+            .flat_map(|(key, cell)| self.operation.carried_writes(key, cell));
         let mut first_unseen = BTreeMap::new();
-        for dot in unseen(entity, &seen).filter(|dot| !own.contains(dot)) {
+        for dot in unseen(entity, &seen).chain(carried).filter(is_foreign) {
             let first = first_unseen.entry(dot.replica).or_insert(dot);
             *first = dot.min(*first);
         }

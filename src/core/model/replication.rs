@@ -140,6 +140,8 @@ pub enum Outcome {
     /// Nothing changed: earlier writes of the replica are missing, or writes of other replicas that
     /// these depend on.
     Gap,
+    /// The page of a reset needs more changes than fit into one commit. Apply it again.
+    Partial,
 }
 
 /// The local writes of one commit to one partition: the cells as written, and the range of
@@ -266,9 +268,9 @@ pub struct DeltaPage {
     pub entities: Vec<EntityCells>,
     /// The vector of the snapshot that this page was read from.
     pub vector: VersionVector,
-    /// The content of the partition in that snapshot. Pages from one incarnation of the server with
-    /// equal stamps were read from equal content.
-    pub stamp: u64,
+    /// The change count of the partition in that snapshot. Pages from one incarnation of the server
+    /// with equal counts were read from equal content.
+    pub change_count: u64,
     /// The cursor after which the next page starts; `None` on the last page.
     pub next: Option<Cursor>,
     /// The GC frontier of the server; only on the last page.

@@ -4,6 +4,7 @@ pub use std::os::unix::fs::FileExt;
 use std::{
     fs::{self, DirBuilder, File, Metadata},
     io,
+    net::{Ipv4Addr, SocketAddrV4, UdpSocket},
     os::{
         fd::AsFd as _,
         unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown, fchown},
@@ -19,6 +20,7 @@ use rustix::{
     process::{self, Resource, Rlimit},
     time::{ClockId, clock_gettime},
 };
+use socket2::{Domain, Socket, Type};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The environment variable with the directory of the user.
@@ -29,6 +31,20 @@ pub const NEEDS_REUSE_ADDRESS: bool = true;
 
 /// The offset of the byte to lock in place of a whole file, if a lock also keeps readers out.
 pub const LOCK_OFFSET: Option<u64> = None;
+
+/// Binds the port of a multicast group, which other programs can use too.
+pub fn bind_multicast(mut group: SocketAddrV4) -> io::Result<UdpSocket> {
+    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.set_reuse_port(true)?;
+    // With the address of the group, the socket takes no unicast packets away from those programs.
+    // But only Linux can send from such a socket.
+    if !cfg!(target_os = "linux") {
+        group.set_ip(Ipv4Addr::UNSPECIFIED);
+    }
+    socket.bind(&group.into())?;
+    Ok(socket.into())
+}
 
 /// Syncs the entries of a directory, so that a power failure does not lose a new name.
 pub fn sync_directory(path: &Path) -> io::Result<()> {

@@ -7,6 +7,7 @@ use std::{
     env,
     fs::{self, File, Metadata},
     io::{self, ErrorKind},
+    net::{Ipv4Addr, SocketAddrV4, UdpSocket},
     os::windows::{
         fs::{FileExt as _, OpenOptionsExt as _},
         io::AsHandle as _,
@@ -21,6 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use socket2::{Domain, Socket, Type};
 use tokio::signal::windows::{self as console, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown};
 
 /// Only some shells set `HOME`, and a node must find its data from each of them.
@@ -28,6 +30,14 @@ pub const HOME_VARIABLE: &str = "USERPROFILE";
 
 /// The option would let two processes listen on one port.
 pub const NEEDS_REUSE_ADDRESS: bool = false;
+
+/// A socket cannot have the address of the group, and one option shares the port.
+pub fn bind_multicast(group: SocketAddrV4) -> io::Result<UdpSocket> {
+    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, group.port()).into())?;
+    Ok(socket.into())
+}
 
 /// Even our own process could not read locked bytes after it opens the file again. This byte is
 /// beyond the end of every file, and before those that redb reserves.

@@ -95,9 +95,9 @@ struct LastCheckpoint {
     spacing: Spacing,
     /// The time of the last refresh of the known cut for a checkpoint.
     refreshed_ms: u64,
-    /// The result of `member_list_steps` before the last refresh that reached every partition. A
+    /// The result of `member_list_changes` before the last refresh that reached every partition. A
     /// different result now means that the member list has changed since.
-    refreshed_steps: Option<u64>,
+    refreshed_changes: Option<u64>,
 }
 
 impl LastCheckpoint {
@@ -107,12 +107,15 @@ impl LastCheckpoint {
     /// A checkpoint stores only a hash of the writes of such an incarnation. If the cut lacked some
     /// of them, no other node would compute the same hash.
     fn knows_ended_incarnations(&self, snapshot: &Snapshot, view: &CutView) -> bool {
-        !view.is_sharded() || self.refreshed_steps == Some(member_list_steps(snapshot))
+        !view.is_sharded() || self.refreshed_changes == Some(member_list_changes(snapshot))
     }
 }
 
-fn member_list_steps(snapshot: &Snapshot) -> u64 {
-    snapshot.state().partition(PartitionId::member_list()).steps
+fn member_list_changes(snapshot: &Snapshot) -> u64 {
+    snapshot
+        .state()
+        .partition(PartitionId::member_list())
+        .change_count
 }
 
 /// Writes checkpoints and deletes old ones.
@@ -268,10 +271,10 @@ impl Checkpoints {
         let Some(refresher) = refresher.filter(|refresher| !refresher.is_closing()) else {
             return;
         };
-        let steps = member_list_steps(&self.store.snapshot());
+        let change_count = member_list_changes(&self.store.snapshot());
         last.refreshed_ms = self.clock.unix_ms();
         if timeout(MAX_REFRESH_WAIT, refresher.refresh_all()).await == Ok(true) {
-            last.refreshed_steps = Some(steps);
+            last.refreshed_changes = Some(change_count);
         }
     }
 
@@ -335,7 +338,7 @@ impl Checkpoints {
             last.activity.record(&view.state, now_ms, ACTIVE_FOR_MS);
             let member_list = MemberList::new(self.store.clone()).read()?;
             let store_id = self.store.identity().store_id;
-            let leaves = || member_list.members.values().filter(|member| member.metered);
+            let leaves = || member_list.members.values().filter(|member| member.is_leaf);
             // The checkpoints of a scoped leaf go to no other node.
             if !self.store.identity().is_scoped() {
                 last.spacing = Spacing {

@@ -143,6 +143,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
     fn the_limits_do_not_depend_on_the_number_of_incarnations() {
         for incarnations in [1, 40] {
             let busy = remembered(300, PARTITIONS, incarnations);

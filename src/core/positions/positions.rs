@@ -364,7 +364,9 @@ impl Positions {
         let state = snapshot.state().partition(partition);
         let mut known = self.horizon.lock().expect(NOT_POISONED);
         let horizon = match &*known {
-            Some((read, horizon)) if read.steps >= state.steps => return Ok(Arc::clone(horizon)),
+            Some((read, horizon)) if read.change_count >= state.change_count => {
+                return Ok(Arc::clone(horizon));
+            }
             Some((read, horizon)) => {
                 let mut ids = Vec::new();
                 visit_changed(

@@ -6,6 +6,7 @@ pub(crate) mod event_filter;
 pub(crate) mod events;
 pub(crate) mod feed;
 pub(crate) mod filter;
+pub(crate) mod folders;
 pub(crate) mod listener;
 pub(crate) mod messages;
 pub(crate) mod pages;

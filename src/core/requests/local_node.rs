@@ -221,7 +221,7 @@ impl LocalNode {
     pub fn is_leaf(&self) -> bool {
         self.cluster
             .driver()
-            .is_some_and(|driver| driver.local().metered)
+            .is_some_and(|driver| driver.local().is_leaf)
     }
 
     /// Returns the store of the only peer of this leaf.

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use derive_more::Constructor;
 use grapevine_cluster::calls::Endpoint;
 use grapevine_data::QuotaLimits;
+use grapevine_model::SharedFolders;
 
 use crate::{
     Calls, LocalNode, Reads,
@@ -29,18 +30,25 @@ pub struct Quotas {
     defaults: QuotaLimits,
     /// The setting `jwt_write`.
     templates: Vec<String>,
+    folders: Arc<SharedFolders>,
     overrides: OverrideCache,
 }
 
 impl Quotas {
     /// `defaults` are the limits of a prefix for which no admin has set a quota.
     #[must_use]
-    pub fn new(local: Arc<LocalNode>, defaults: QuotaLimits, templates: Vec<String>) -> Self {
+    pub fn new(
+        local: Arc<LocalNode>,
+        defaults: QuotaLimits,
+        templates: Vec<String>,
+        folders: SharedFolders,
+    ) -> Self {
         Self {
             overrides: OverrideCache::default(),
             local,
             defaults,
             templates,
+            folders: Arc::new(folders),
         }
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod counters;
 pub(crate) mod files;
 pub(crate) mod maps;
 pub(crate) mod node_names;
+pub(crate) mod shares;
 
 use std::sync::{Arc, Mutex};
 

@@ -40,8 +40,8 @@ pub const MAX_CHARS_LACKING: usize = 440;
 const MAX_WAITING_REQUESTS: usize = 512;
 /// The time between two questions to the peers while requests wait.
 pub(crate) const SYNC_REQUEST_PERIOD: Duration = Duration::from_millis(50);
-/// On a metered node, that time doubles up to this limit while the writes do not come.
-const MAX_METERED_SYNC_PERIOD: Duration = Duration::from_secs(120);
+/// On a leaf, that time doubles up to this limit while the writes do not come.
+const MAX_LEAF_SYNC_PERIOD: Duration = Duration::from_secs(120);
 /// After this time without a question, it is short again.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(300);
 
@@ -341,14 +341,14 @@ impl Sessions {
 #[derive(Default)]
 struct SyncThrottle {
     last_request: Option<Instant>,
-    /// On a metered node: the last request and the backoff of each user, so that invented tokens
+    /// On a leaf: the last request and the backoff of each user, so that invented tokens
     /// slow down nobody else. Clients without a limit share the entry of `None`.
     backoffs: BTreeMap<Option<GrantId>, (Instant, Backoff)>,
 }
 
 impl SyncThrottle {
     /// Returns true if the node may ask its peers for `user`, and notes that it does.
-    fn try_request(&mut self, user: Option<GrantId>, is_metered: bool, now: Instant) -> bool {
+    fn try_request(&mut self, user: Option<GrantId>, is_leaf: bool, now: Instant) -> bool {
         let is_early = self
             .last_request
             .is_some_and(|last| now < last + SYNC_REQUEST_PERIOD);
@@ -357,7 +357,7 @@ impl SyncThrottle {
             return false;
         }
         self.last_request = Some(now);
-        if is_metered {
+        if is_leaf {
             self.backoffs
                 .retain(|_, (last, _)| now < *last + BACKOFF_RESET_AFTER);
             self.backoffs
@@ -366,10 +366,7 @@ impl SyncThrottle {
                     *last = now;
                     backoff.next_delay();
                 })
-                .or_insert((
-                    now,
-                    Backoff::new(SYNC_REQUEST_PERIOD, MAX_METERED_SYNC_PERIOD),
-                ));
+                .or_insert((now, Backoff::new(SYNC_REQUEST_PERIOD, MAX_LEAF_SYNC_PERIOD)));
         }
         true
     }

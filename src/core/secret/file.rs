@@ -93,7 +93,8 @@ pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     file.write_all(content)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
-    if let Some(directory) = std::path::absolute(path)?.parent() {
+    // After `sudo` has become the owner of the file, it may no longer pass the absolute path.
+    if let Some(directory) = Path::new(".").join(path).parent() {
         sync_directory(directory)?;
     }
     Ok(())

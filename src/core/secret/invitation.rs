@@ -39,9 +39,11 @@ pub struct Invitation {
     /// The only part that must stay confidential.
     pub secret: InvitationSecret,
     /// The write prefixes of a leaf with a scope; `None` for any other node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(deserialize_with = "encoding::last_field")]
+    #[serde(skip_serializing, deserialize_with = "encoding::last_field")]
     pub write_prefixes: Option<Vec<String>>,
+    /// True if the node looks for hubs on the local network too, now and after the join.
+    #[serde(skip_serializing, deserialize_with = "encoding::last_field")]
+    pub discover: bool,
 }
 
 /// The reason why a text is not an invitation. The error does not repeat the text.
@@ -91,7 +93,12 @@ impl Invitation {
     /// Returns the text form, which includes the secret.
     #[must_use]
     pub fn reveal(&self) -> Zeroizing<String> {
-        encoding::encode(INVITATION_PREFIX, self)
+        // The text ends after the last field that it needs, so that older programs can read it.
+        match (&self.write_prefixes, self.discover) {
+            (None, false) => encoding::encode(INVITATION_PREFIX, self),
+            (prefixes, false) => encoding::encode(INVITATION_PREFIX, &(self, prefixes)),
+            (prefixes, true) => encoding::encode(INVITATION_PREFIX, &(self, prefixes, true)),
+        }
     }
 }
 
@@ -118,6 +125,21 @@ mod tests {
             hub_key: KeyPair::from_private(Key::from_bytes([1; 32])).public(),
             secret: InvitationSecret(Key::from_bytes([2; 32])),
             write_prefixes: None,
+            discover: false,
+        }
+    }
+
+    #[test]
+    fn each_optional_field_survives_with_and_without_the_other() {
+        for write_prefixes in [None, Some(vec!["shops/".to_owned()])] {
+            for discover in [false, true] {
+                let invitation = Invitation {
+                    write_prefixes: write_prefixes.clone(),
+                    discover,
+                    ..invitation()
+                };
+                assert_eq!(Invitation::parse(&invitation.reveal()), Ok(invitation));
+            }
         }
     }
 

@@ -68,7 +68,7 @@ pub enum JoinRefusal {
     LockedOut,
     /// Another node has this name.
     #[error(
-        "the name {0:?} belongs to another node; choose another name, or remove that node with \
+        "the name {0:?} belongs to another node; choose another name, or forget that node with \
          `grapevine cluster forget --revoke`"
     )]
     NameTaken(String),

@@ -47,7 +47,7 @@ pub struct Fingerprint(u32);
 #[non_exhaustive]
 pub enum SecretError {
     /// The prefix is missing.
-    #[error("a secret must begin with `{PREFIX}`; create one with `grapevine secret new`")]
+    #[error("a secret must begin with `{PREFIX}`; use a copy of the secret file of your cluster")]
     Prefix,
     /// The length is wrong, or a character is not allowed.
     #[error(
@@ -59,7 +59,7 @@ pub enum SecretError {
     #[error("the checksum of the secret is wrong; check for typing errors")]
     Checksum,
     /// There is no secret.
-    #[error("there is no secret; create one with `grapevine secret new`")]
+    #[error("there is no secret; use a copy of the secret file of your cluster")]
     Missing,
     /// There are more than two secrets.
     #[error("there are more than {} secrets", super::MAX_SECRETS)]

@@ -37,7 +37,7 @@ pub struct ServiceOptions {
     pub issuer: Option<Arc<Issuer>>,
     /// The other nodes to which clients may send their access tokens.
     pub failover_urls: Vec<String>,
-    /// The changes that the audit log records.
+    /// The operations that the audit log records.
     pub audit: AuditLog,
     /// The region of this node, as a code of ISO 3166-1. Features read values by its rules.
     pub region: Option<Arc<str>>,
@@ -65,6 +65,8 @@ pub struct ServiceOptions {
     pub quota: QuotaLimits,
     /// The setting `jwt_write`, in the form in which calls carry it.
     pub user_templates: Vec<String>,
+    /// The setting `jwt_share`.
+    pub shared_folders: grapevine_model::SharedFolders,
     /// The file in which a join by bundle saves the access token of this leaf.
     pub token_file: PathBuf,
 }
@@ -107,6 +109,7 @@ impl From<&NodeConfig> for ServiceOptions {
             hints: Hints::default(),
             quota: config.into(),
             token_file: config.setup().token(),
+            shared_folders: config.shared_folders(),
             user_templates: config.jwt_write.iter().map(ToString::to_string).collect(),
             idempotency: IdempotencyKeys::new(
                 config.idempotency_keys_s,

@@ -171,6 +171,7 @@ impl Service {
             local.clone(),
             options.quota,
             options.user_templates,
+            options.shared_folders,
         ));
         let posts = Arc::new(Posts::new(
             local.clone(),

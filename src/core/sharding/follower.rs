@@ -167,7 +167,10 @@ impl Follower {
                     continue;
                 }
             };
-            let steps = view.state.partition(PartitionId::member_list()).steps;
+            let change_count = view
+                .state
+                .partition(PartitionId::member_list())
+                .change_count;
             drop(view);
             let pause = pause_for(self.listeners.listener_count());
             if !pause.is_zero() {
@@ -175,7 +178,7 @@ impl Follower {
             }
             tokio::select! {
                 _ = advances.changed() => {}
-                () = member_list_changed(&local.store, steps), if counts_losses => {}
+                () = member_list_changed(&local.store, change_count), if counts_losses => {}
                 () = sleep_until(self.position.1), if !has_position => {}
             }
         }
@@ -362,11 +365,11 @@ impl Follower {
     }
 }
 
-/// Returns when the partition of the loss count no longer has the step count `steps`.
-async fn member_list_changed(store: &Store, steps: u64) {
+/// Returns when the partition of the loss count no longer has this `change_count`.
+async fn member_list_changed(store: &Store, change_count: u64) {
     let mut commits = store.changes();
     let member_list = PartitionId::member_list();
-    while store.snapshot().state().partition(member_list).steps == steps {
+    while store.snapshot().state().partition(member_list).change_count == change_count {
         if commits.changed().await.is_err() {
             pending::<()>().await;
         }

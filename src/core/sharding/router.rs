@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use grapevine_cluster::{METERED_WITH_LAYOUT, ShardMap, driver::Driver};
+use grapevine_cluster::{LEAF_WITH_LAYOUT, ShardMap, driver::Driver};
 use grapevine_data::{ServiceError, Write};
 use grapevine_model::{FeatureName, PartitionId, PartitionSet};
 use grapevine_positions::KnownCut;
@@ -24,7 +24,7 @@ const STOP_NOTICE: Duration = Duration::from_millis(100);
 /// Chooses replicas by the shard map, and by their recent failures.
 pub struct Router {
     shards: ShardMaps,
-    is_metered: bool,
+    is_leaf: bool,
     pub(crate) known: Arc<KnownCut>,
     pub(crate) suspects: Suspects,
     pub(crate) map_change: MapChange,
@@ -44,7 +44,7 @@ impl Router {
         Self {
             known,
             shards: driver.map_or_else(|| watch::channel(None).1, Driver::shards),
-            is_metered: local.is_leaf(),
+            is_leaf: local.is_leaf(),
             suspects: Suspects::default(),
             map_change: MapChange::default(),
             read_rounds: Counter::default(),
@@ -158,7 +158,7 @@ impl Router {
 
     /// Returns the reason why this node cannot take part in its sharded cluster, if there is one.
     pub fn link_fault(&self) -> Option<String> {
-        (self.is_metered && self.is_sharded()).then(|| METERED_WITH_LAYOUT.to_owned())
+        (self.is_leaf && self.is_sharded()).then(|| LEAF_WITH_LAYOUT.to_owned())
     }
 
     /// Returns the error for a partition that no replica serves. It names the owners.

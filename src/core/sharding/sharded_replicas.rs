@@ -378,7 +378,7 @@ impl ReplicaCopies for ShardedReplicas {
             .get(&map.local)
             .is_some_and(|node| node.is_evicted)
         {
-            let detail = "this node was evicted, and has not rejoined yet";
+            let detail = "this node was forgotten, and has not rejoined yet";
             return Err(ServiceError::NotReplica(detail.to_owned()));
         }
         Ok(())

@@ -6,6 +6,6 @@ pub(crate) mod flusher;
 pub(crate) mod memtable;
 pub(crate) mod opener;
 pub(crate) mod rebuild;
-pub(crate) mod reserve;
 pub mod small_file;
+pub(crate) mod space;
 pub(crate) mod wal;

@@ -43,6 +43,7 @@ pub(crate) use counts::count_keys;
 pub use counts::has_key;
 pub use gc::GcStats;
 pub(crate) use item_changes::{ItemChange, ItemChanges};
+pub use local_write::LocalWrite;
 pub(super) use merge::ONLY_DELETIONS;
 pub(crate) use origin::MAX_MERGED_BYTES;
 pub use write_batch::WriteBatch;

@@ -49,7 +49,9 @@ pub use files::small_file;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{Store, WriteMode};
 pub(crate) use kernel::MAX_MERGED_BYTES;
-pub use kernel::{Changes, Edit, GcStats, HistoryLimits, WalEntry, WriteBatch, has_key};
+pub use kernel::{
+    Changes, Edit, GcStats, HistoryLimits, LocalWrite, WalEntry, WriteBatch, has_key,
+};
 pub use maintenance::check::Finding;
 pub(crate) use maintenance::check::{check_partition, check_search};
 pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch};
@@ -91,7 +93,7 @@ pub use stats::StoreStats;
 pub use table::{RowRange, Table};
 pub use usage::meters::UsageMeter;
 pub use usage::scan::{scan_usage, visit_deletions, visit_usage};
-pub use writing::batch::BatchWriter;
+pub use writing::batch::{BatchWriter, catch_panic};
 pub use writing::handover::{StoreFingerprint, SuspendedIncarnation};
 pub use writing::publication::Commit;
 

@@ -102,21 +102,6 @@ pub(super) struct BatchLimits {
     pub(super) idle_apply_bytes: usize,
 }
 
-const ROWS_ON_A_FULL_DISK: usize = 2_048;
-const BYTES_ON_A_FULL_DISK: usize = 2 * 1024 * 1024;
-
-impl BatchLimits {
-    /// Returns the limits while the disk is nearly full. Both files reuse their space only after a
-    /// flush, so smaller flushes need less of it.
-    pub(super) fn on_a_full_disk(self) -> Self {
-        Self {
-            rows: self.rows.min(ROWS_ON_A_FULL_DISK),
-            bytes: self.bytes.min(BYTES_ON_A_FULL_DISK),
-            ..self
-        }
-    }
-}
-
 /// The identity of a store. It does not change while the store is open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {

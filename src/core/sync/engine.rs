@@ -74,12 +74,12 @@ pub use reports::newest::POLL_ENDS_AFTER_MS;
 pub use reports::peer_status::STALLED_AFTER_MS;
 pub(crate) use reports::snapshot::Snapshot;
 pub use rules::Rules;
-pub use scopes::link_view::ScopeFilter;
-pub use status::{BlockCause, BlockedBy, BundleLiveness, Divergence, GcProgress, PeerStatus};
+pub use status::{
+    BlockCause, BlockedBy, BundleLiveness, Divergence, GcProgress, LastContact, PeerStatus,
+};
 #[cfg(test)]
 pub(crate) use transfer::probes::RECHECK_PERIOD_MS;
 pub use transfer::pull::MAX_PAGES_APPLYING;
-pub use transfer::rejoins::REJOIN_RETRY_MS;
 pub use transfer::request::{Comparison, PullRequest, Request, StateRequest, VectorEncoding};
 pub use transfer::request_encoding::MAX_ATTEMPTS;
 pub use types::{Activity, EngineCommand, EngineConfig, Event, MemberListRead, Now, Ticket};

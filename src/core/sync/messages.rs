@@ -47,8 +47,8 @@ pub struct PeerInfo {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
-    /// True if it pays for every byte. It keeps one connection, which it has opened.
-    pub metered: bool,
+    /// True for a leaf. It keeps one connection, which it has opened.
+    pub is_leaf: bool,
     /// True if it leaves its cluster when it stops.
     pub ephemeral: bool,
     /// Its wall clock (milliseconds since 1970-01-01T00:00:00Z).
@@ -63,14 +63,14 @@ impl PeerInfo {
     /// Returns true if it counts in the majorities of other nodes.
     #[must_use]
     pub const fn is_voting_hub(&self) -> bool {
-        !self.metered && !self.ephemeral
+        !self.is_leaf && !self.ephemeral
     }
 
-    /// Returns the address at which it accepts connections. A metered node accepts none, and
+    /// Returns the address at which it accepts connections. A leaf accepts none, and
     /// another node may have the same private address.
     #[must_use]
     pub fn listens_at(&self) -> Option<&str> {
-        (!self.metered && !self.peer.is_empty()).then_some(&self.peer)
+        (!self.is_leaf && !self.peer.is_empty()).then_some(&self.peer)
     }
 }
 
@@ -102,8 +102,8 @@ pub struct CompactDelta {
     pub entities: Vec<EntityCells>,
     /// The vector of the snapshot from which the page was read.
     pub vector: CompactVector,
-    /// Identifies the content of the partition in that snapshot.
-    pub stamp: u64,
+    /// The change count of the partition in that snapshot.
+    pub change_count: u64,
     /// Where the next page starts; `None` on the last page.
     pub next: Option<Cursor>,
     /// The sender's GC frontier of the partition; only on the last page.
@@ -380,6 +380,9 @@ pub enum Message {
     DigestRequest(PartitionId),
     /// The response of its hub.
     Digest(ScopeDigest),
+    /// The [`Self::Hello`] of a scoped leaf, with the write prefixes that were added to its scope.
+    /// A hub that lacks one refuses the leaf. So does 0.6.0, which cannot decode this message.
+    ScopeHello(PeerInfo, Vec<String>),
 }
 
 /// The endpoint that serves the calls on a connection.

@@ -4,6 +4,7 @@ pub mod advice;
 pub mod backoff;
 pub mod clock;
 pub mod codec;
+pub mod formula;
 pub mod future;
 pub mod mutex;
 pub mod network;

@@ -1,7 +1,7 @@
 //! Reads the cards of the address book, chunk by chunk. No snapshot is held between two chunks, so
 //! neither a large address book nor a slow client takes much memory.
 
-use std::{collections::BTreeSet, ops::ControlFlow, vec};
+use std::{collections::BTreeSet, mem, ops::ControlFlow, vec};
 
 use grapevine_contacts::{
     cards::{BOOK_KEY, card_name, has_own_card, is_group_card},
@@ -11,7 +11,9 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, KeyRanges, PartitionSet, Position, Since};
-use grapevine_service::{DataView, Filter, RequiredWrites, ServiceError, Session, ViewSource};
+use grapevine_service::{
+    AuditEntry, DataView, Filter, RequiredWrites, ServiceError, Session, ViewSource,
+};
 use grapevine_store::{DeltaBudget, Listing, break_if};
 use tokio::runtime::Handle;
 
@@ -105,13 +107,23 @@ struct Output {
     chunk: String,
     has_ended: bool,
     failure: Option<ServiceError>,
+    /// The entry that counts the cards: that of the whole response, or of one card that the client
+    /// has named.
+    audited: AuditEntry,
 }
 
 impl Output {
     /// Adds the text for an event. Breaks if the chunk is complete.
     fn add(&mut self, event: CardEvent<'_>) -> ControlFlow<()> {
         self.has_ended |= matches!(event, CardEvent::End { .. });
-        self.has_ended |= (self.render)(event, &mut self.chunk).is_break();
+        let is_card = matches!(event, CardEvent::Card(..));
+        let bytes_before = self.chunk.len();
+        let is_cut = (self.render)(event, &mut self.chunk).is_break();
+        // A search renders no text for a card that does not match, and only the end of the
+        // response for a card beyond its limit.
+        let is_sent = is_card && !is_cut && self.chunk.len() > bytes_before;
+        self.audited.add_items(is_sent.into());
+        self.has_ended |= is_cut;
         break_if(self.has_ended || self.chunk.len() >= CHUNK_BYTES)
     }
 
@@ -244,8 +256,13 @@ impl Output {
                 .filter(|id| self.client.caller.may_see(id));
             let entity = id.as_ref().map(|id| data.entity(id)).transpose()?;
             let entity = entity.flatten().unwrap_or_default();
+            if let Some(id) = &id {
+                self.audited = self.client.caller.begin_read("get").with_entity(id);
+            }
             let id = id.as_ref().map_or("", EntityId::key);
-            if self.add_card(data, &name, id, &entity).is_break() {
+            let flow = self.add_card(data, &name, id, &entity);
+            mem::take(&mut self.audited).end_with(self.failure.is_none());
+            if flow.is_break() {
                 return Ok(());
             }
         }
@@ -285,7 +302,7 @@ impl Output {
         }
         let has_more = page.has_more();
         if !has_more || changes.remaining == 0 {
-            for group in std::mem::take(&mut changes.groups) {
+            for group in mem::take(&mut changes.groups) {
                 self.add_group(data, group, |_, exists| exists || !changes.is_first)?;
             }
             self.end(Some(page.since.to_text()), has_more);
@@ -302,10 +319,15 @@ impl Iterator for Cards {
         while !self.output.has_ended && self.output.chunk.len() < CHUNK_BYTES {
             if let Err(error) = self.read_some() {
                 self.output.has_ended = true;
+                mem::take(&mut self.output.audited).end_with(false);
                 return Some(Err(error));
             }
         }
-        let chunk = std::mem::take(&mut self.output.chunk);
+        if self.output.has_ended {
+            // The log has the entry before the client has the end of the response.
+            mem::take(&mut self.output.audited).end_with(true);
+        }
+        let chunk = mem::take(&mut self.output.chunk);
         (!chunk.is_empty()).then_some(Ok(chunk.into_bytes()))
     }
 }
@@ -327,6 +349,15 @@ impl Client {
         {
             [range] => range.prefix.clone(),
             _ => String::new(),
+        };
+        let begin_read = |operation| {
+            let audited = self.caller.begin_read(operation);
+            audited.with_prefix(Some(Collection::Contacts), &prefix)
+        };
+        let audited = match request {
+            CardsRequest::All => begin_read("list"),
+            CardsRequest::ByName(_) => AuditEntry::default(),
+            CardsRequest::Changed { .. } => begin_read("changes"),
         };
         let source = match request {
             CardsRequest::All => CardSource::All {
@@ -365,6 +396,7 @@ impl Client {
                 chunk: begin,
                 has_ended: false,
                 failure: None,
+                audited,
             },
         };
         // The first read finds out whether the position is still valid.

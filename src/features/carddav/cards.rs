@@ -79,10 +79,28 @@ impl Client {
         name: &str,
         version: CardVersion,
     ) -> Result<(Tag, String), ServiceError> {
-        self.caller.require(Role::Read)?;
         let id = card_id(name)?;
-        self.caller.check(&id)?;
-        let (data, entity) = self.reads.view_entity(&id).await?;
+        let mut audited = self.caller.begin_read("get").with_entity(&id);
+        let card = self.read_card(&id, version).await;
+        audited.add_items(card.is_ok().into());
+        audited.record(card)
+    }
+
+    /// Returns an error unless the client may read the card `name`, and it exists.
+    pub(crate) async fn require_card(&self, name: &str) -> Result<(), ServiceError> {
+        self.read_card(&card_id(name)?, CardVersion::V3)
+            .await
+            .map(drop)
+    }
+
+    async fn read_card(
+        &self,
+        id: &EntityId,
+        version: CardVersion,
+    ) -> Result<(Tag, String), ServiceError> {
+        self.caller.require(Role::Read)?;
+        self.caller.check(id)?;
+        let (data, entity) = self.reads.view_entity(id).await?;
         data.resolve(|| {
             let card = ServedCard::read(&data, self, id.key(), &entity)?.ok_or_else(no_card)?;
             Ok((card.tag(), card.text(version)))

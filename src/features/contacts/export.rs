@@ -4,7 +4,7 @@
 //! the time is exported exactly once. No snapshot is held between two chunks, so a slow client
 //! costs nothing.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{collections::BTreeSet, mem, ops::ControlFlow};
 
 use grapevine_api::ExportFormat;
 use grapevine_contacts_model::{
@@ -14,10 +14,13 @@ use grapevine_contacts_model::{
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionSet};
-use grapevine_service::{Caller, ServiceError, Session, ViewSource};
+use grapevine_service::{AuditEntry, Caller, ServiceError, Session, ViewSource};
 use grapevine_store::Listing;
 
-use crate::{Contacts, service::read_query};
+use crate::{
+    Contacts,
+    service::{begin_book_read, read_query},
+};
 
 /// A chunk ends after the contact with which it reaches this size.
 const CHUNK_BYTES: usize = 256 * 1_024;
@@ -38,6 +41,9 @@ pub struct Export {
     /// The last exported contact.
     after: Option<String>,
     has_ended: bool,
+    caller: Caller,
+    /// The entry for the whole file. With `ids`, each contact has its own instead.
+    audited: AuditEntry,
 }
 
 impl Contacts {
@@ -59,6 +65,11 @@ impl Contacts {
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
         Ok(Export {
+            audited: match ids {
+                Some(_) => AuditEntry::default(),
+                None => begin_book_read(caller, "export"),
+            },
+            caller: caller.clone(),
             source: self.reads.view_source(needs).for_caller(caller),
             format,
             query,
@@ -94,6 +105,7 @@ impl Export {
             ExportFormat::VCard4 => card(CardVersion::V4),
             ExportFormat::Csv => export_row(id.key(), entity),
         };
+        self.audited.add_items(text.is_some().into());
         self.chunk.extend(text.unwrap_or_default());
     }
 
@@ -107,6 +119,10 @@ impl Export {
                 && self.includes(&entity)
             {
                 self.write(&id, &entity);
+                self.caller
+                    .begin_read("export")
+                    .with_entity(&id)
+                    .end_read(1);
             }
             return Ok(());
         }
@@ -137,6 +153,11 @@ impl Iterator for Export {
             return None;
         }
         let read = self.read_some().inspect_err(|_| self.has_ended = true);
-        Some(read.map(|()| std::mem::take(&mut self.chunk)))
+        if self.has_ended {
+            // The log has the entry before the client has the end of the file.
+            self.audited.add_items(0);
+            mem::take(&mut self.audited).end(&read);
+        }
+        Some(read.map(|()| mem::take(&mut self.chunk)))
     }
 }

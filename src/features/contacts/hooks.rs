@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use grapevine_api::{Change, EditBody};
+use grapevine_api::EditBody;
 use grapevine_contacts_model::{
     Conflict, IndexList, conflicts::conflicts, membership::MembershipChange, offline, read_contact,
     recovery,
@@ -11,8 +11,8 @@ use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use grapevine_model::{Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
     ChangeFormat, CollectionType, CommandWriter, Comparison, EntityOperation, Feature,
-    FeatureCollection, FeatureCommand, HintedChange, Metadata, OfflineCommand, Reader,
-    RecoverCommand, Reply, ServiceError, Write, cbor,
+    FeatureCollection, FeatureCommand, HintedChange, Metadata, OfflineCommand, RawChange, Reader,
+    RecoverCommand, Reply, ServiceError, Write, cbor, raw_change,
 };
 use grapevine_store::{Rows, Snapshot, StoreError};
 use serde_json::json;
@@ -60,9 +60,9 @@ impl CollectionType for Hooks {
         grammar::read_edit(id, body)
     }
 
-    fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<Change> {
+    fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<RawChange> {
         let value = read_contact(id.key(), entity).map(|contact| json!(contact));
-        Some(Change::new(id.collection().name(), id.key(), value))
+        Some(raw_change(id, value))
     }
 
     fn compare(
@@ -143,13 +143,15 @@ impl FeatureCollection for Hooks {
         let was_online = context.now_ms.saturating_sub(time.unix_ms()) <= MAX_ONLINE_DELAY_MS;
         ContactWriter::scope(writer, |writer| {
             let reply = writer.write(id, |edit| {
-                command.merge(edit, context, None, |cells| {
+                let (cells, reply) = command.merge(edit, context, None, |cells| {
+                    let cells = cells.cells_mut();
                     if was_online {
                         Ok(assign_groups_at(edit, cells, time)?)
                     } else {
                         Ok(assign_stale_groups(edit, cells)?)
                     }
-                })
+                })?;
+                Ok((cells.into_cells(), reply))
             })?;
             command.note_written(&reply);
             Ok(reply)

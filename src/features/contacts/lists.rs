@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     Contacts,
     search::{list_contacts, list_duplicates, search, summarize},
-    service::{page_item, read_query},
+    service::{begin_book_read, page_item, read_query},
 };
 
 /// A page of the address book that a client asks for.
@@ -93,6 +93,7 @@ impl Contacts {
             read_contact(id, entity).as_ref().map(&show).transpose()
         };
         let (items, next) = if sees_all {
+            let audited = begin_book_read(caller, if is_search { "search" } else { "list" });
             let page = reader.page(request.limit, move |reader| {
                 let mut page = PageBuilder::new(request.limit);
                 let visit = &mut |id: &str, entity: &Entity| page.take(id, || show(id, entity));
@@ -104,9 +105,11 @@ impl Contacts {
                 } else {
                     list_contacts(rows, order, group, after.as_deref(), visit)?
                 };
-                Ok((page.finish()?.items, next))
+                let items = page.finish()?.items;
+                Ok(Page { items, next })
             });
-            page.await?
+            let Page { items, next } = audited.record_page(page.await)?;
+            (items, next)
         } else {
             let after = after.map(String::from_utf8).transpose();
             let request = PageRequest {
@@ -132,7 +135,11 @@ impl Contacts {
     ) -> Result<ContactsSummary, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.reads.read(caller, session).await?;
-        caller.long_read(move || Ok(summarize(&reader.view)?)).await
+        let summary = caller
+            .long_read(move || Ok(summarize(&reader.view)?))
+            .await?;
+        begin_book_read(caller, "summary").end_read(summary.groups.len());
+        Ok(summary)
     }
 
     /// Lists groups of contacts that may be the same person.
@@ -146,17 +153,17 @@ impl Contacts {
         caller.check_all(Collection::Contacts, "")?;
         let after = decode_cursor(after.as_deref())?;
         let reader = self.reads.read(caller, session).await?;
-        reader
-            .page(limit, move |reader| {
-                let mut page = PageBuilder::new(limit);
-                let next = list_duplicates(&reader.view, Option::clone(&after), &mut |set| {
-                    page.take(&set.value, || page_item(&set))
-                })?;
-                let items = page.finish()?.items;
-                let next = encode_cursor(next)?;
-                Ok(Page { items, next })
-            })
-            .await
+        let audited = begin_book_read(caller, "duplicates");
+        let page = reader.page(limit, move |reader| {
+            let mut page = PageBuilder::new(limit);
+            let next = list_duplicates(&reader.view, Option::clone(&after), &mut |set| {
+                page.take(&set.value, || page_item(&set))
+            })?;
+            let items = page.finish()?.items;
+            let next = encode_cursor(next)?;
+            Ok(Page { items, next })
+        });
+        audited.record_page(page.await)
     }
 }
 

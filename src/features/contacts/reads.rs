@@ -80,35 +80,35 @@ impl Contacts {
         let names = NodeNames::read(&self.local, caller).await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
         let forgotten = self.local.store.history_limits().forgotten_before(now);
-        caller
-            .long_read(move || {
-                let entity = reader.entity(&id)?;
-                let mut versions = read_history(&reader.view, &id)?;
-                versions.retain(|(at, _)| *at >= forgotten);
-                if versions.is_empty() && !entity.is_visible() {
-                    return Err(no_contact());
+        let audited = caller.begin_read("history").with_entity(&id);
+        let page = caller.long_read(move || {
+            let entity = reader.unaudited_entity(&id)?;
+            let mut versions = read_history(&reader.view, &id)?;
+            versions.retain(|(at, _)| *at >= forgotten);
+            if versions.is_empty() && !entity.is_visible() {
+                return Err(no_contact());
+            }
+            let changes = field_changes(&entity, versions.iter().map(|(_, version)| version));
+            let mut page = PageBuilder::new(request.limit);
+            for ((at, version), fields) in versions.iter().zip(changes) {
+                if before.is_some_and(|before| *at >= before) {
+                    continue;
                 }
-                let changes = field_changes(&entity, versions.iter().map(|(_, version)| version));
-                let mut page = PageBuilder::new(request.limit);
-                for ((at, version), fields) in versions.iter().zip(changes) {
-                    if before.is_some_and(|before| *at >= before) {
-                        continue;
-                    }
-                    let change = ContactChange {
-                        at: rfc3339(*at),
-                        replica: version.by.to_string(),
-                        node: names.get(version.by),
-                        author: version.author.clone(),
-                        change: version.kind(),
-                        fields,
-                    };
-                    let cursor = at.as_u64().to_string();
-                    if page.take(&cursor, || page_item(&change)).is_break() {
-                        break;
-                    }
+                let change = ContactChange {
+                    at: rfc3339(*at),
+                    replica: version.by.to_string(),
+                    node: names.get(version.by),
+                    author: version.author.clone(),
+                    change: version.kind(),
+                    fields,
+                };
+                let cursor = at.as_u64().to_string();
+                if page.take(&cursor, || page_item(&change)).is_break() {
+                    break;
                 }
-                page.finish()
-            })
-            .await
+            }
+            page.finish()
+        });
+        audited.record_page(page.await)
     }
 }

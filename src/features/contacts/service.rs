@@ -7,7 +7,8 @@ use std::{
 };
 
 use grapevine_contacts_model::{ContactQuery, SortLocale};
-use grapevine_service::{Service, ServiceError};
+use grapevine_model::Collection;
+use grapevine_service::{AuditEntry, Caller, Service, ServiceError};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
@@ -56,4 +57,10 @@ pub(crate) fn read_query(text: &str) -> Result<ContactQuery, ServiceError> {
 pub(crate) fn page_item(item: &impl Serialize) -> Result<Option<Vec<u8>>, ServiceError> {
     let json = serde_json::to_vec(item);
     json.map(Some).map_err(ServiceError::internal)
+}
+
+/// Begins the entry of the audit log for a read of the whole address book.
+pub(crate) fn begin_book_read(caller: &Caller, operation: &'static str) -> AuditEntry {
+    let audited = caller.begin_read(operation);
+    audited.with_prefix(Some(Collection::Contacts), "")
 }

@@ -16,7 +16,7 @@ use crate::{
     ContactCommand, ContactReply, Contacts,
     commands::contact_id,
     search::list_trash,
-    service::{page_item, read_query},
+    service::{begin_book_read, page_item, read_query},
 };
 
 /// The maximum number of contacts and groups that one request restores by the time of deletion.
@@ -76,13 +76,13 @@ impl Contacts {
             };
             page_item(&entry)
         };
-        reader
-            .page(request.limit, move |reader| {
-                let page = PageBuilder::new(request.limit);
-                let after = request.after.as_deref();
-                list_trash(&reader.view, since, after, page, &item)
-            })
-            .await
+        let audited = begin_book_read(caller, "trash");
+        let page = reader.page(request.limit, move |reader| {
+            let page = PageBuilder::new(request.limit);
+            let after = request.after.as_deref();
+            list_trash(&reader.view, since, after, page, &item)
+        });
+        audited.record_page(page.await)
     }
 
     /// Restores contacts and groups, and returns the result and the new session token. A contact

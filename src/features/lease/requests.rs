@@ -9,10 +9,10 @@ use grapevine_crdt::raw::Timestamp;
 use grapevine_lease_consensus::{
     AcquireRequest, FencingToken, HeldLease, LeaseError, Leasing, TTL_S,
 };
-use grapevine_model::{Role, rfc3339};
+use grapevine_model::{Collection, Role, rfc3339};
 use grapevine_service::{
-    Caller, ListenerPermit, Page, PageRequest, Service, ServiceError, Session, check_lease,
-    check_lease_text, read_holder,
+    AuditEntry, Caller, ListenerPermit, Page, PageRequest, Service, ServiceError, Session,
+    check_lease, check_lease_text, read_holder,
 };
 use tokio::time::sleep;
 
@@ -178,7 +178,10 @@ impl Leases {
     ) -> Result<Lease, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let renewed = self.leasing.renew(name, token).await;
-        Ok(self.lease_to_api(renewed.map_err(|error| self.lease_error(error))?))
+        let renewed = renewed.map_err(|error| self.lease_error(error))?;
+        // Renewals are too frequent for the level `writes`, but each shows the holder.
+        begin_read(caller, "leases renew", &renewed.name).end_read(1);
+        Ok(self.lease_to_api(renewed))
     }
 
     /// Ends a lease, if it still has this token. The next holder observes the writes of `session`.
@@ -208,8 +211,10 @@ impl Leases {
     /// Returns a lease, if somebody holds it.
     pub async fn find(&self, caller: &Caller, name: String) -> Result<Option<Lease>, ServiceError> {
         check_lease(caller, Role::Read, &name)?;
+        let mut audit = begin_read(caller, "leases get", &name);
         let active = self.leasing.get(name).await;
-        let active = active.map_err(|error| self.lease_error(error))?;
+        audit.add_items(matches!(active, Ok(Some(_))).into());
+        let active = audit.record(active.map_err(|error| self.lease_error(error)))?;
         Ok(active.map(|active| self.lease_to_api(active)))
     }
 
@@ -222,13 +227,16 @@ impl Leases {
     ) -> Result<Page, ServiceError> {
         caller.check_sees_cluster()?;
         caller.require_all_data()?;
+        let audit = caller.begin_read("leases list");
+        let mut audit = audit.with_prefix(Some(Collection::Fences), &request.prefix);
         let after = request.after.unwrap_or_default();
         let max = u32::try_from(request.limit).unwrap_or(u32::MAX);
         let leases = self
             .leasing
             .list(request.prefix, after, max.saturating_add(1))
             .await;
-        let mut leases = leases.map_err(|error| self.lease_error(error))?;
+        audit.add_items(leases.as_ref().map_or(0, Vec::len).min(request.limit));
+        let mut leases = audit.record(leases.map_err(|error| self.lease_error(error)))?;
         let has_more = leases.len() > request.limit;
         leases.truncate(request.limit);
         let next = leases.last().filter(|_| has_more);
@@ -249,8 +257,10 @@ impl Leases {
         name: String,
     ) -> Result<LeaseListener, ServiceError> {
         check_lease(&caller, Role::Read, &name)?;
+        let permit = self.service.changes.feed.try_acquire(&caller)?;
+        begin_read(&caller, "leases watch", &name).end_with(true);
         Ok(LeaseListener {
-            _permit: self.service.changes.feed.try_acquire(&caller)?,
+            _permit: permit,
             leases: self,
             caller,
             name,
@@ -382,4 +392,10 @@ impl LeaseListener {
             Ok(_) | Err(_) => LeaseEvent::End,
         }
     }
+}
+
+/// Begins the entry of the audit log for a read of the lease `name`.
+fn begin_read(caller: &Caller, operation: &'static str, name: &str) -> AuditEntry {
+    let audit = caller.begin_read(operation);
+    audit.with_key(Some(Collection::Fences), name)
 }

@@ -25,8 +25,9 @@ pub async fn start(
         peer: driver.local().peer.clone(),
         members: MemberList::new(store.clone()),
         driver: driver.clone(),
-        // The operator has said that the seeds have no cluster.
-        seeds: if config.new_cluster {
+        // The operator has said that the seeds have no cluster. With discovery, they may be old
+        // addresses, and the node has founded no cluster by itself.
+        seeds: if config.new_cluster || config.discover {
             Vec::new()
         } else {
             config.seeds.clone()

@@ -1,7 +1,7 @@
 //! Carries the writes of one holder of a lease to the next.
 //!
 //! A new holder must observe the writes of the last one. This node finds them in two sources: the
-//! session token that the last release recorded, and its neighbours (the unmetered members with a
+//! session token that the last release recorded, and its neighbours (the hubs with a
 //! direct connection). It asks the neighbours for the version vectors that differ from its own.
 //! With a layout, it asks the replicas: see `sharded_succession`.
 //!

@@ -8,6 +8,7 @@
 //!
 //! `SharedCommits` commits the commands of all clients together.
 
+mod audit;
 mod command;
 mod copy;
 mod count;
@@ -22,15 +23,16 @@ mod replace;
 mod reply;
 mod run;
 
+pub(crate) use self::{
+    audit::ReadAudit,
+    count::{CountKeys, count_keys},
+    flush::flush_keys,
+    listing::{can_be_set, key_names},
+};
 pub use self::{
     command::{ExpiryCondition, KeyOperation, KeysCommand, KeysReply},
     members::SetOperation,
     query::KeyQuery,
     reply::{KeyReply, KeyType},
     run::FEATURE,
-};
-pub(crate) use self::{
-    count::{CountKeys, count_keys},
-    flush::flush_keys,
-    listing::{can_be_set, key_names},
 };

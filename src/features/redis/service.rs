@@ -11,7 +11,7 @@ use grapevine_service::{
 use tokio::sync::Semaphore;
 
 use super::{
-    keyspace::{CountKeys, KeysReply},
+    keyspace::{CountKeys, KeysReply, ReadAudit},
     meter::Meter,
 };
 use crate::{
@@ -89,6 +89,7 @@ impl RedisService {
         caller: &Caller,
         writes: WriteList,
     ) -> Result<(Replies, WriteList), ServiceError> {
+        let audit = ReadAudit::begin(caller, &writes);
         let mut pending = self
             .writes
             .begin(caller, &Session::default(), writes)
@@ -104,6 +105,9 @@ impl RedisService {
         {
             rest.insert(0, Ok(Write::new(command.0[0].0.clone(), command.clone())));
             replies.pop();
+        }
+        if let Some(audit) = audit {
+            audit.end(caller, &replies);
         }
         Ok((replies, rest))
     }

@@ -53,7 +53,7 @@ const PLACEHOLDER: &str = "/web/VERSION/";
 /// they import each other.
 const PRELOADS: &str = "<!-- preloads -->";
 /// The scripts that the page imports on demand, or never.
-const NOT_PRELOADED: [&str; 11] = [
+const NOT_PRELOADED: [&str; 12] = [
     "page/texts/",
     "page/lazy_views/",
     "page/vendor/qr.js",
@@ -61,7 +61,8 @@ const NOT_PRELOADED: [&str; 11] = [
     CLIENT,
     "client/copy/app/",
     "client/copy/sync/",
-    "client/yjs.js",
+    "client/react",
+    "client/yjs",
     "client/copy/storage/interface.js",
     "client/copy/storage/sqlite",
     "client/types.js",

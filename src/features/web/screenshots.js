@@ -16,6 +16,7 @@ const PEOPLE = `Ada Lovelace, Countess, Analytical Engines; Alan Turing, Reader,
   Radio operator, MV Northern Light; Zoë Petrov, Captain, MV Northern Light`;
 /** @type {Record<string, RegExp>} */
 const GROUPS = { Crew: /Northern|Navy|Clinic/, Research: /Professor|Reader|Mathematician/, Suppliers: /Company|Inventor/ };
+const SHOPS = ["shop-bergen", "shop-oslo"];
 const AN_HOUR_MS = 3_600_000;
 
 /**
@@ -123,16 +124,28 @@ const PICTURES = /** @type {const} */ ([
   ["connect", "contacts/connect", { width: 1200, height: 720 }],
   ["data", "maps/id/orders%2F1003?prefix=orders/&filter=status!=done&order=due", { width: 1300, height: 680 }],
   ["topics", "topics/id/bridge", { width: 1000, height: 420 }],
-  ["cluster", "cluster", { width: 1000, height: 680, colorScheme: "dark" }],
+  ["cluster", "cluster", { width: 1100, height: 900, colorScheme: "dark" }],
   ["layout", "cluster", { width: 1000, height: 520 }],
 ]);
 
 /** The steps before each screenshot. @type {Record<string, (page: import("playwright-core").Page) => Promise<void>>} */
 const STEPS = {
+  async cluster(page) {
+    const secret = await page.evaluate(() => localStorage.getItem("token") ?? "");
+    const grapevine = new Grapevine({ nodes: cluster.nodes[0].url, token: secret });
+    const { invitation } = await grapevine.cluster.invite({ kind: "leaf", uses: SHOPS.length });
+    for (const name of SHOPS) await cluster.join(name, invitation);
+    await page.getByText(`All ${3 + SHOPS.length} nodes have the same data`).waitFor({ timeout: 120_000 });
+  },
   // The last picture, because the cluster stays sharded.
   async layout(page) {
     const secret = await page.evaluate(() => localStorage.getItem("token") ?? "");
     const grapevine = new Grapevine({ nodes: cluster.nodes[0].url, token: secret });
+    // A sharded cluster has no leaves.
+    for (const shop of cluster.nodes.filter(({ name }) => SHOPS.includes(name))) {
+      await shop.kill();
+      await grapevine.cluster.lockOut(shop.name);
+    }
     await Promise.all(["node-4", "node-5"].map((name) => cluster.add(name)));
     await until(async () => (await grapevine.cluster.layout()).members.length === 5, "the nodes have joined");
     const rebalance = () => grapevine.request("POST", "/v1/cluster/rebalance", { json: { replication_factor: 3 } });

@@ -164,8 +164,9 @@ impl AuditedCollection {
     }
 
     fn is_stale(&self, snapshot: &Snapshot) -> bool {
-        let stamp = |state: &PartitionState| (state.vector_hash, state.digest, state.steps);
-        stamp(snapshot.state().partition(self.partition)) != stamp(&self.state)
+        let summary =
+            |state: &PartitionState| (state.vector_hash, state.digest, state.change_count);
+        summary(snapshot.state().partition(self.partition)) != summary(&self.state)
     }
 
     fn log_changes(&self, last: &Self, own: Option<ReplicaId>) {

@@ -25,7 +25,7 @@ fn has_leaves(node: &NodeContext) -> bool {
     node.known()
         .member_list
         .values()
-        .any(|member| member.metered)
+        .any(|member| member.is_leaf)
 }
 
 /// Logs the secrets at the start, and updates the keyring from the file until the node stops.

@@ -8,7 +8,7 @@
 
 use std::net::{SocketAddr, UdpSocket};
 
-use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_config::NodeConfig;
 use grapevine_service::access::Grants;
 use grapevine_store::Store;
 use tokio::net::lookup_host;
@@ -18,9 +18,9 @@ use crate::NodeError;
 
 /// Fails if this start would bring the tokens of a standalone node into another cluster.
 pub(crate) async fn check_tokens(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
-    let Some(first_seed) = config.seeds.first() else {
+    if !config.looks_for_cluster() {
         return Ok(());
-    };
+    }
     let grants = Grants::new(store.clone());
     if !store.snapshot().state().is_standalone() || !grants.has_tokens()? {
         return Ok(());
@@ -29,8 +29,11 @@ pub(crate) async fn check_tokens(config: &NodeConfig, store: &Store) -> Result<(
     if first_token::is_stored(config, &grants) {
         return Ok(());
     }
-    let is_first_hub = config.link != LinkKind::Metered
-        && (config.new_cluster || is_own_address(config, first_seed).await);
+    let is_first_seed = match config.seeds.first() {
+        Some(seed) if !config.discover => is_own_address(config, seed).await,
+        Some(_) | None => false,
+    };
+    let is_first_hub = !config.is_leaf() && (config.new_cluster || is_first_seed);
     if !is_first_hub {
         return Err(NodeError::StandaloneTokens);
     }

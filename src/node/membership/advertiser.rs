@@ -4,28 +4,33 @@
 //! So its addresses are looked up again while it runs. No name is resolved here.
 
 use std::{
-    fs, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    fs,
+    net::{Ipv4Addr, SocketAddr},
 };
 
+use grapevine_cluster::FoundHubs;
 use grapevine_config::NodeConfig;
-
-/// Addresses of the documentation networks (RFC 5737, RFC 3849). They are used only to find the
-/// outgoing address; nothing is sent to them.
-const ELSEWHERE_V4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
-const ELSEWHERE_V6: SocketAddr = SocketAddr::new(
-    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
-    9,
-);
+use grapevine_util::network::{ELSEWHERE_V4, ELSEWHERE_V6, source_towards};
 
 /// Maximum number of members to which a route is looked up.
 const MAX_ROUTED_MEMBERS: usize = 8;
 
 /// The addresses that a node tells the others (`host:port`). An unknown address is empty.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct AdvertisedAddresses {
-    pub(crate) http: String,
-    pub(crate) peer: String,
+pub struct AdvertisedAddresses {
+    /// For clients.
+    pub http: String,
+    /// For other nodes.
+    pub peer: String,
+}
+
+/// Returns the addresses that a hub with these settings would advertise now. `members` are the peer
+/// addresses in its member list.
+pub fn advertised_addresses<'a>(
+    config: &NodeConfig,
+    members: impl Iterator<Item = &'a str>,
+) -> AdvertisedAddresses {
+    Advertiser::new(config, config.peer, Some(config.http)).find(members)
 }
 
 /// Finds the addresses of one node.
@@ -39,8 +44,10 @@ pub(crate) struct Advertiser {
     http: Option<SocketAddr>,
     /// The seeds that are IP addresses.
     seeds: Vec<SocketAddr>,
-    /// True if the node has no seed at all, like the first hub of a cluster.
+    /// True if other nodes come to this one: it has no seed at all, or announces itself.
     is_first: bool,
+    /// The hubs that discovery has found.
+    pub(crate) found_hubs: FoundHubs,
 }
 
 impl Advertiser {
@@ -61,7 +68,8 @@ impl Advertiser {
             configured,
             http,
             seeds: seeds.collect(),
-            is_first: config.seeds.is_empty(),
+            is_first: config.seeds.is_empty() || config.discover,
+            found_hubs: FoundHubs::new(),
         }
     }
 
@@ -94,7 +102,9 @@ impl Advertiser {
         };
         let members = members.filter_map(|member| member.parse::<SocketAddr>().ok());
         let members = members.filter(|member| !member.ip().is_loopback());
-        let targets = self.seeds.iter().copied().chain([elsewhere]);
+        // A found hub comes first, because the seeds may be addresses of another network.
+        let found = self.found_hubs.iter().filter(|hub| !hub.ip().is_loopback());
+        let targets = found.chain(&self.seeds).copied().chain([elsewhere]);
         targets
             .chain(members.take(MAX_ROUTED_MEMBERS))
             .chain(
@@ -103,7 +113,8 @@ impl Advertiser {
                     .into_iter()
                     .flat_map(|()| route_targets()),
             )
-            .filter_map(|target| source_towards(self.bound.ip(), target).ok())
+            .filter(|target| target.is_ipv4() || self.bound.is_ipv6())
+            .filter_map(|target| source_towards(target).ok())
             .find(|ip| !ip.is_unspecified())
             .map(|ip| SocketAddr::new(ip, self.bound.port()))
     }
@@ -118,19 +129,6 @@ fn route_targets() -> Vec<SocketAddr> {
         Some(SocketAddr::new(first_host.into(), ELSEWHERE_V4.port()))
     });
     targets.collect()
-}
-
-/// Asks the routing table. This sends nothing, and does not block.
-fn source_towards(bound: IpAddr, target: SocketAddr) -> io::Result<IpAddr> {
-    // Only Linux lets an IPv6 socket connect to a plain IPv4 address.
-    let bound = if target.is_ipv4() {
-        Ipv4Addr::UNSPECIFIED.into()
-    } else {
-        bound
-    };
-    let socket = UdpSocket::bind(SocketAddr::new(bound, 0))?;
-    socket.connect(target)?;
-    Ok(socket.local_addr()?.ip().to_canonical())
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl SharedStoreIds {
 fn grace_period(copies: &[(&ReplicaId, &Member)]) -> Duration {
     let (_, first) = copies[0];
     let is_one_hub = copies.iter().all(|(_, member)| {
-        !member.metered && member.name == first.name && member.peer == first.peer
+        !member.is_leaf && member.name == first.name && member.peer == first.peer
     });
     if is_one_hub {
         WARN_AT_ONE_ADDRESS_AFTER
@@ -68,8 +68,8 @@ fn warning(copies: &[(&ReplicaId, &Member)], is_sharded: bool) -> String {
         .map(|(replica, member)| format!("{} ({replica})", member.name))
         .collect();
     let advice = if is_sharded {
-        "Keep one, and give the others empty directories"
-    } else if copies.iter().all(|(_, member)| member.metered) {
+        "Keep one. Save the data of the others with `grapevine backup`, and start them with another `--data`"
+    } else if copies.iter().all(|(_, member)| member.is_leaf) {
         "Restart each copy that shows this warning, and it becomes a member of its own"
     } else {
         "Restart each copy without its file lease.redb, and it becomes a member of its own"
@@ -93,7 +93,7 @@ mod tests {
             name: "office".to_owned(),
             http: String::new(),
             peer: address.to_owned(),
-            metered: false,
+            is_leaf: false,
             ephemeral: false,
             zone: String::new(),
             weight: 100,

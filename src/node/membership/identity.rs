@@ -14,7 +14,7 @@ use std::{
 };
 
 use grapevine_cluster::{Member, MemberList, MemberListError, MemberListSnapshot};
-use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LeafId, PartitionSet};
 use grapevine_platform::sync_directory;
@@ -62,7 +62,7 @@ impl OwnIncarnations {
         let state = snapshot.state();
         let store_id = store.identity().store_id;
         // A layout, a vote and the duty to rejoin are all bound to the id.
-        let may_vote = config.link != LinkKind::Metered && config.data.join(LEASE_FILE).exists();
+        let may_vote = !config.is_leaf() && config.data.join(LEASE_FILE).exists();
         let is_evicted = (list.evictions.iter()).any(|eviction| eviction.store == store_id);
         if state.layout().is_some() || may_vote || is_evicted || list.members.is_empty() {
             return false;
@@ -76,7 +76,7 @@ impl OwnIncarnations {
         let is_unknown = state.is_standalone() || !state.has_met_cluster();
         let is_renamed = own.iter().any(|(_, member)| member.name != config.name);
         let is_empty = (PartitionSet::USER.iter()).all(|id| state.partition(id).vector.is_empty());
-        is_unknown && !config.seeds.is_empty() && (is_renamed || is_empty)
+        is_unknown && config.looks_for_cluster() && (is_renamed || is_empty)
     }
 
     /// Returns true if an earlier incarnation may still be on the member list.

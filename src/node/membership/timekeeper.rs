@@ -22,7 +22,7 @@ impl Timekeeper {
     pub(crate) async fn start(
         store: &Store,
         is_leaf: bool,
-        has_seeds: bool,
+        expects_peers: bool,
     ) -> Result<Self, StoreError> {
         let keeper = Self {
             store: store.clone(),
@@ -31,19 +31,22 @@ impl Timekeeper {
         };
         blocking(move || {
             keeper.store.confirmed_clock().resume(keeper.store.clock());
-            keeper.update(&MemberList::new(keeper.store.clone()).read()?, has_seeds);
+            keeper.update(
+                &MemberList::new(keeper.store.clone()).read()?,
+                expects_peers,
+            );
             Ok(keeper)
         })
         .await
     }
 
     /// Lets the node confirm its own clock if it neither knows nor expects another hub.
-    pub(crate) fn update(&self, list: &MemberListSnapshot, has_seeds: bool) {
+    pub(crate) fn update(&self, list: &MemberListSnapshot, expects_peers: bool) {
         let store_id = self.store.identity().store_id;
         let is_other_hub = |member: &Member| member.is_voting_hub() && member.store_id != store_id;
         let knows_hub = list.members.values().any(is_other_hub) || !list.unreadable.is_empty();
         let is_new = ClusterMark::read(&list.vector) == ClusterMark::New;
-        let expects_hub = has_seeds && (self.is_leaf || is_new);
+        let expects_hub = expects_peers && (self.is_leaf || is_new);
         let peers = if knows_hub || expects_hub {
             ClockPeers::Hubs
         } else if list

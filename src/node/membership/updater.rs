@@ -4,12 +4,13 @@
 
 use std::{
     collections::BTreeSet,
+    mem,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use grapevine_cluster::{
-    Eviction, METERED_WITH_LAYOUT, Member, MemberListError, driver::MemberListRead,
+    Eviction, LEAF_WITH_LAYOUT, Member, MemberListError, driver::MemberListRead,
 };
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::PartitionId;
@@ -67,6 +68,7 @@ impl Membership {
     pub(crate) async fn run(mut self) {
         let stopping = self.node.stopping.clone();
         let mut seeds = self.node.seeds.subscribe();
+        let mut found_hubs = self.node.found_hubs.subscribe();
         let mut ticks = interval(ROUND_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_read: Option<LastRead> = None;
@@ -83,6 +85,7 @@ impl Membership {
                     _ = commits.changed() => {}
                     _ = links.changed() => {}
                     Ok(()) = seeds.changed() => {}
+                    Ok(()) = found_hubs.changed() => {}
                     () = sleep(IDLE_ROUND_PERIOD) => {}
                 }
             }
@@ -90,11 +93,11 @@ impl Membership {
                 () = stopping.cancelled() => break,
                 _ = ticks.tick() => {}
             }
-            if self.ourselves.metered
+            if self.ourselves.is_leaf
                 && self.node.driver.shards().borrow().is_some()
-                && let Some(repeated) = self.warnings.due(METERED_WITH_LAYOUT)
+                && let Some(repeated) = self.warnings.due(LEAF_WITH_LAYOUT)
             {
-                tracing::error!(repeated, "{METERED_WITH_LAYOUT}");
+                tracing::error!(repeated, "{LEAF_WITH_LAYOUT}");
             }
             if let Err(error) = self.round(&mut last_read).await {
                 // On a full disk, this fails in every round.
@@ -116,7 +119,7 @@ impl Membership {
 
     fn is_alone(&self) -> bool {
         let known = self.node.known();
-        self.node.seeds.borrow().is_empty() && known.incarnations.iter().eq([&self.replica])
+        !self.node.expects_peers() && known.incarnations.iter().eq([&self.replica])
     }
 
     async fn round(&mut self, last_read: &mut Option<LastRead>) -> Result<(), MemberListError> {
@@ -150,18 +153,22 @@ impl Membership {
             let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
             let list = read_member_list(&self.node.member_list).await?;
-            let has_seeds = !self.node.seeds.borrow().is_empty();
-            self.timekeeper.update(&list, has_seeds);
+            self.timekeeper.update(&list, self.node.expects_peers());
             known.set_member_list(list);
         }
+        let found_hubs = self.node.found_hubs.borrow().clone();
+        let found_before = mem::replace(&mut self.advertiser.found_hubs, found_hubs);
         self.follow_network(&known);
         self.ourselves.secret_fingerprints = self.node.keyring.fingerprints();
         self.set_addresses(&known).await;
+        if let Some(new_hub) = self.advertiser.found_hubs.difference(&found_before).next() {
+            self.node.driver.dial_first(new_hub.to_string());
+        }
         known.copy_warnings = self.warn_of_copies(&known);
         let known = Arc::new(known);
         self.node.known.send_replace(Arc::clone(&known));
         let alive = self.node.driver.reachable().await;
-        if !self.ourselves.metered {
+        if !self.ourselves.is_leaf {
             let members = RoundMembers {
                 ourselves: &self.ourselves,
                 replica: self.replica,
@@ -177,7 +184,7 @@ impl Membership {
                 members: Arc::new(known.incarnations.clone()),
                 evicted: Arc::new(Eviction::by_store(&known.evictions)),
                 read,
-                alone: self.node.seeds.borrow().is_empty(),
+                alone: !self.node.expects_peers(),
             };
             self.node.driver.set_member_list(member_list).await;
             if may_write {
@@ -203,7 +210,10 @@ impl Membership {
     /// Returns a number that changes with the member list.
     fn watched_version(&self) -> u64 {
         let snapshot = self.node.store.snapshot();
-        snapshot.state().partition(PartitionId::member_list()).steps
+        snapshot
+            .state()
+            .partition(PartitionId::member_list())
+            .change_count
     }
 
     async fn enter(&mut self) -> Result<ReplicaId, MemberListError> {
@@ -244,9 +254,9 @@ impl Membership {
     }
 
     /// Takes the addresses that this node has now. Without a network, it keeps the last ones. A
-    /// metered node keeps its first ones, because nobody dials it and every write costs.
+    /// leaf keeps its first ones, because nobody dials it and every write costs.
     fn follow_network(&mut self, known: &KnownMembers) {
-        if self.ourselves.metered {
+        if self.ourselves.is_leaf {
             return;
         }
         let members = known.member_list.values();
@@ -264,27 +274,34 @@ impl Membership {
     }
 
     /// Tells the driver and gossip where peers may be found: at the seeds, and at the addresses
-    /// from gossip and from the member list. Metered members are left out.
+    /// from discovery, gossip and the member list. Leaves are left out.
     async fn set_addresses(&self, known: &KnownMembers) {
         let ours = &self.ourselves;
-        let metered = known.metered_addresses();
+        let leaves = known.leaf_addresses();
         self.node.driver.set_hubs(known.hubs()).await;
         self.node.gossip.set_other_nodes(known.gossip.len());
         let is_dialled = |address: &&String| {
-            // A metered node does not listen, so a peer may have its address.
-            let is_ours = **address == ours.peer && !ours.metered;
+            // A leaf does not listen, so a peer may have its address.
+            let is_ours = **address == ours.peer && !ours.is_leaf;
             let is_valid = (1..=MAX_ADDRESS_BYTES).contains(&address.len());
-            is_valid && !is_ours && !metered.contains(*address)
+            is_valid && !is_ours && !leaves.contains(*address)
         };
-        let seeds = self.node.seeds.borrow().clone();
-        let seeds = seeds.iter().filter(|seed| ours.metered || is_dialled(seed));
+        let found_hubs = &self.advertiser.found_hubs;
+        let mut seeds = self.node.seeds.borrow().clone();
+        for found in found_hubs.iter().map(ToString::to_string) {
+            if !seeds.contains(&found) {
+                seeds.push(found);
+            }
+        }
+        let seeds = seeds.iter().filter(|seed| ours.is_leaf || is_dialled(seed));
         let member_list = known.member_list.values().map(|member| &member.peer);
         let gossip = known.gossip.iter().map(|peer| &peer.peer);
         let members = member_list.chain(gossip).filter(is_dialled);
         self.node
             .driver
             .set_addresses(seeds.cloned().collect(), members.cloned().collect());
-        self.node.gossip.exclude(&metered).await;
+        self.node.gossip.set_found(found_hubs.clone());
+        self.node.gossip.exclude(&leaves).await;
         self.node.gossip.advertise(&ours.http, &ours.peer).await;
     }
 
@@ -342,7 +359,7 @@ impl Membership {
         for replica in namesakes.difference(&self.namesakes) {
             let name = &self.ourselves.name;
             let peer = &known.member_list[replica].peer;
-            tracing::warn!(name, %replica, peer, "another node has the same name as this node; rename one of them, or evict the other if it no longer exists");
+            tracing::warn!(name, %replica, peer, "another node has the same name as this node; rename one of them, or forget the other if it no longer exists");
         }
         self.namesakes = namesakes;
     }

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr};
 
 use grapevine_cluster::transport::NetworkSwitch;
-use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_config::NodeConfig;
 use grapevine_platform::NEEDS_REUSE_ADDRESS;
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
@@ -23,7 +23,7 @@ const MIN_SEND_BUFFER_BYTES: usize = 128 * 1_024;
 /// The sockets for other nodes.
 #[derive(Debug)]
 pub(crate) struct PeerAddresses {
-    /// The sync listener and the gossip socket, on the same port. A metered node has neither.
+    /// The sync listener and the gossip socket, on the same port. A leaf has neither.
     pub(crate) sockets: Option<(TcpListener, UdpSocket)>,
     /// The address on which sync and gossip listen, or would.
     pub(crate) peer_addr: SocketAddr,
@@ -32,7 +32,7 @@ pub(crate) struct PeerAddresses {
 
 impl PeerAddresses {
     pub(crate) fn bind(config: &NodeConfig) -> Result<Self, NodeError> {
-        if config.link == LinkKind::Metered {
+        if config.is_leaf() {
             return Ok(Self {
                 sockets: None,
                 switch: NetworkSwitch::default(),
@@ -154,7 +154,7 @@ mod tests {
     async fn tcp_and_udp_get_the_same_free_port() {
         let bound = Addresses::bind(&config(free(), free()));
         let bound = bound.expect("there are free ports");
-        let (_, udp) = bound.peers.sockets.expect("the node is not metered");
+        let (_, udp) = bound.peers.sockets.expect("the node is a hub");
         let udp = udp.local_addr().expect("the socket is bound");
         assert_eq!(udp, bound.peers.peer_addr);
         assert_ne!(udp.port(), 0);

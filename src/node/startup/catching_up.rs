@@ -71,12 +71,12 @@ impl CatchUp {
         let mut links = self.node.driver.up_changes();
         let mut alone_since = None;
         loop {
-            let peers = self.node.driver.peers().await;
-            let linked: Vec<_> = peers.iter().filter(|peer| peer.status.up).collect();
-            if linked.is_empty() {
+            if self.node.driver.is_alone() {
                 alone_since.get_or_insert_with(|| received_writes(&self.node.store));
             } else if let Some(writes_before) = alone_since {
-                if linked.into_iter().any(|peer| behind(peer).is_some()) {
+                let peers = self.node.driver.reachable_peers().await;
+                let linked: Vec<_> = peers.iter().filter(|peer| peer.status.up).collect();
+                if linked.is_empty() || linked.into_iter().any(|peer| behind(peer).is_some()) {
                     sleep(5 * CHECK_PERIOD).await;
                     continue;
                 }
@@ -91,6 +91,8 @@ impl CatchUp {
 
     fn log_writes_since(&self, writes_before: u64) {
         let writes = received_writes(&self.node.store).saturating_sub(writes_before);
+        // The vectors of a leaf with a scope also count the writes outside of it.
+        let writes = (!self.node.store.identity().is_scoped()).then_some(writes);
         // The lock keeps this line before those of the stop.
         if let Ok(false) = self.node.stop_announced.lock().as_deref() {
             tracing::info!(writes, "this node has caught up");
@@ -101,7 +103,7 @@ impl CatchUp {
         if !self.node.has_met_cluster() {
             return Some("this node has not met its cluster".to_owned());
         }
-        let reports = self.node.driver.peers().await;
+        let reports = self.node.driver.reachable_peers().await;
         let known = self.node.known();
         let up = || reports.iter().filter(|report| report.status.up);
         if let Some(behind) = sources(&self.node, &reports).find_map(behind) {
@@ -143,7 +145,7 @@ impl CatchUp {
 /// Returns true if this node is connected to its cluster, and has fetched all that it knows to
 /// lack. Unlike [`CatchUpStatus`], this never holds for a node that is alone.
 pub(crate) async fn has_downloaded(node: &NodeContext) -> bool {
-    let reports = node.driver.peers().await;
+    let reports = node.driver.reachable_peers().await;
     let mut sources = sources(node, &reports).peekable();
     node.has_met_cluster()
         && sources.peek().is_some()

@@ -1,8 +1,8 @@
-//! Checks the data that a node already has, before an invitation merges it into a cluster.
+//! Checks the data that a node already has, before `init` or an invitation sets it up.
 
 use std::sync::Arc;
 
-use grapevine_cluster::MemberList;
+use grapevine_cluster::{MemberList, cluster_of_copy};
 use grapevine_config::NodeConfig;
 use grapevine_model::{LeafScope, PartitionId, ScopePrefixes};
 use grapevine_secret::{Invitation, NodeKind};
@@ -22,11 +22,26 @@ pub(super) struct ExistingData {
     /// The addresses of the hubs of that cluster.
     hubs: Vec<String>,
     has_tokens: bool,
+    needs_secret: bool,
     is_standalone: bool,
     has_user_data: bool,
     is_scoped: bool,
     /// `None` also if the scope has not arrived yet.
     scope: Option<Arc<LeafScope>>,
+}
+
+/// Returns true if the data directory of `config` belongs to a cluster with a secret.
+pub async fn belongs_to_cluster_with_secret(config: &NodeConfig) -> Result<bool, NodeError> {
+    Ok(ExistingData::read(config).await?.needs_secret)
+}
+
+/// Returns true if a member has had a cluster secret. A copy has forgotten its members, but the
+/// access tokens of its backup show the same.
+pub(super) fn needs_secret(store: &Store) -> Result<bool, StoreError> {
+    let members = MemberList::new(store.clone()).read()?.members.into_values();
+    let mut fingerprints = members.flat_map(|member| member.secret_fingerprints);
+    Ok(fingerprints.any(|fingerprint| fingerprint != "none")
+        || (cluster_of_copy(store)?.is_some() && Grants::new(store.clone()).has_tokens()?))
 }
 
 impl ExistingData {
@@ -53,7 +68,7 @@ impl ExistingData {
         let (mut own, mut hubs): (Vec<_>, Vec<_>) = members
             .into_values()
             .partition(|member| member.store_id == store.identity().store_id);
-        hubs.retain(|member| !member.metered);
+        hubs.retain(|member| !member.is_leaf);
         let snapshot = store.snapshot();
         Ok(Self {
             name: own
@@ -62,6 +77,7 @@ impl ExistingData {
                 .map(|member| member.name),
             hubs: hubs.into_iter().map(|member| member.peer).collect(),
             has_tokens: Grants::new(store.clone()).has_tokens()?,
+            needs_secret: needs_secret(store)?,
             is_standalone: snapshot.state().is_standalone(),
             has_user_data: PartitionId::user_partitions()
                 .any(|id| !snapshot.state().partition(id).vector.is_empty()),
@@ -80,15 +96,17 @@ impl ExistingData {
         let is_new_hub = invitation.kind == NodeKind::Hub && !config.require_token;
         if self.has_tokens && (self.is_standalone || is_new_hub) {
             return Err(NodeError::Join(format!(
-                "{} has access tokens, which would become valid in the cluster; join with an \
-                 empty data directory",
+                "{} has access tokens, which would become valid in the cluster; keep it, and join \
+                 with another `--data` directory",
                 config.data.display()
             )));
         }
         self.check_scope(invitation).map_err(|reason| {
             let data = config.data.display();
             NodeError::Join(format!(
-                "{data} {reason}; join with an empty data directory"
+                "{data} {reason}. Keep it, because it may have writes that no hub has. On a hub, \
+                 revoke this invitation, and make the right one: `{}`",
+                self.invite_command()
             ))
         })?;
         let leaf = config.leaf.as_ref();
@@ -107,10 +125,21 @@ impl ExistingData {
         }
         Err(NodeError::Join(format!(
             "the invitation seems to be for another cluster, because it names no hub that this \
-             node knows; join with an empty data directory. To merge the data of this node into \
+             node knows; keep this directory, and join with another `--data`. To merge the data of this node into \
              that cluster, add --seed {}",
             invitation.seeds.join(",")
         )))
+    }
+
+    /// Returns the command that invites this node with the scope that it has.
+    fn invite_command(&self) -> String {
+        let name = self.name.as_deref().unwrap_or("NAME");
+        let flags = match &self.scope {
+            Some(scope) => format!(" {}", scope.invited().to_flags()),
+            None if self.is_scoped => " --read PREFIX --write PREFIX".to_owned(),
+            None => String::new(),
+        };
+        format!("grapevine cluster invite --leaf {name}{flags}")
     }
 
     /// Fails if the hubs would not take all writes of this node, or would take its part of the data
@@ -131,7 +160,7 @@ impl ExistingData {
             read: Vec::new(),
             write,
         };
-        if name != scope.name() || invited.for_name(name).write != scope.prefixes().write {
+        if name != scope.name() || invited.for_name(name).write != scope.invited().write {
             return Err("belongs to a leaf with another name or other write prefixes");
         }
         Ok(())

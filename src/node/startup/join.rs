@@ -14,7 +14,7 @@ use std::{
 };
 
 use grapevine_cluster::{
-    JOIN_PATIENCE, JoinError,
+    Discovery, FoundHubs, JOIN_PATIENCE, JoinError,
     transport::{Connection, Connector},
 };
 use grapevine_config::{LinkKind, NodeConfig, SettingValues};
@@ -24,7 +24,8 @@ use grapevine_secret::{
 };
 use grapevine_service::access::provisional_token;
 use grapevine_util::network::is_url;
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::existing_data::ExistingData;
 use crate::{NodeError, leaf::websocket::PeerConnector};
@@ -133,13 +134,18 @@ fn used_invitations(config: &NodeConfig) -> String {
 async fn use_invitation(
     config: &mut NodeConfig,
     mut invitation: Invitation,
-    flags: SettingValues,
+    mut flags: SettingValues,
 ) -> Result<(), NodeError> {
     check_settings(config, invitation.kind)?;
     let existing = ExistingData::read(config).await?;
     existing.check(config, &invitation)?;
     if !config.seeds.is_empty() {
         invitation.seeds.clone_from(&config.seeds);
+    }
+    // A flag of the operator wins, as for any other setting.
+    if invitation.discover && !flags.contains_key("discover") {
+        flags.insert("discover", true.into());
+        config.discover = true;
     }
     let name = invitation.name.clone().or(existing.name);
     let name = name.unwrap_or_else(|| config.name.clone());
@@ -207,7 +213,7 @@ fn check_settings(config: &NodeConfig, kind: NodeKind) -> Result<(), NodeError> 
         let reason = "only a leaf can join with --offline; give a hub the cluster secret in a file";
         return Err(NodeError::Join(reason.to_owned()));
     }
-    if kind == NodeKind::Hub && config.link == LinkKind::Metered {
+    if kind == NodeKind::Hub && config.is_leaf() {
         let reason = "the invitation is for a hub, but this node is a leaf; create one with --leaf";
         return Err(NodeError::Join(reason.to_owned()));
     }
@@ -240,11 +246,48 @@ async fn request(
             new_key: is_new.then(|| key_pair.clone()),
             data: config.data.as_path().into(),
         };
-        match grapevine_cluster::join(&connector, invitation, &key_pair, name, JOIN_PATIENCE).await
-        {
+        let result = if config.discover {
+            join_with_discovery(&connector, invitation, &key_pair, name).await
+        } else {
+            grapevine_cluster::join(&connector, invitation, &key_pair, name, JOIN_PATIENCE).await
+        };
+        match result {
             Ok(grant) => return Ok((key_pair, grant)),
             Err(JoinError::Refused(JoinRefusal::LockedOut)) if !is_new => {}
             Err(error) => return Err(NodeError::Join(error.to_string())),
+        }
+    }
+}
+
+/// Asks the hubs that discovery finds, and then the seeds. It begins again with each new hub.
+async fn join_with_discovery(
+    connector: &JoinConnector,
+    invitation: &Invitation,
+    key_pair: &KeyPair,
+    name: &str,
+) -> Result<JoinGrant, JoinError> {
+    let hub_key = invitation.hub_key;
+    let discovery = Discovery {
+        cluster: invitation.cluster.clone(),
+        hub_keys: Box::new(move || vec![hub_key]),
+        listening: None,
+    };
+    let (sender, mut found_hubs) = watch::channel(FoundHubs::new());
+    let _searching = AbortOnDropHandle::new(tokio::spawn(discovery.run(sender)));
+    loop {
+        let found = found_hubs.borrow_and_update().clone();
+        let mut attempt = invitation.clone();
+        attempt
+            .seeds
+            .splice(..0, found.iter().map(ToString::to_string));
+        let joining = grapevine_cluster::join(connector, &attempt, key_pair, name, JOIN_PATIENCE);
+        tokio::select! {
+            result = joining, if !attempt.seeds.is_empty() => match result {
+                // The old addresses of the hubs can belong to another cluster by now.
+                Err(JoinError::OtherCluster) => drop(found_hubs.changed().await),
+                result => return result,
+            },
+            _ = found_hubs.changed() => {}
         }
     }
 }

@@ -2,17 +2,18 @@
 
 use std::{
     collections::BTreeSet,
+    net::SocketAddr,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use grapevine_cluster::{
-    Gossip, GossipConfig, Member, MemberList,
+    Discovery, Gossip, GossipConfig, Member, MemberList,
     driver::{Driver, DriverConfig, LocalPeer},
     transport::{LinkConfig, NetworkSwitch, Switched},
 };
-use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_secret::{Keyring, SecretFile};
+use grapevine_config::NodeConfig;
+use grapevine_secret::{KeyPair, Keyring, SecretFile};
 use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use grapevine_sync::engine::EngineConfig;
@@ -64,7 +65,7 @@ pub(crate) async fn start(
     clock: Arc<AdjustableClock>,
 ) -> Result<Peering, NodeError> {
     let local = local_peer(&config, &advertiser);
-    let timekeeper = Timekeeper::start(&store, local.metered, !config.seeds.is_empty()).await?;
+    let timekeeper = Timekeeper::start(&store, local.is_leaf, config.looks_for_cluster()).await?;
     let (listener, udp) = addresses.sockets.unzip();
     let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
     let keyring = config.leaf.clone().map_or(keyring, Keyring::for_leaf);
@@ -124,6 +125,7 @@ pub(crate) async fn start(
 
     let node = Arc::new(NodeContext {
         seeds: watch::Sender::new(config.seeds.clone()),
+        found_hubs: watch::Sender::default(),
         secret_file: config
             .cluster_secret_file
             .clone()
@@ -145,6 +147,7 @@ pub(crate) async fn start(
         tasks: TaskTracker::new(),
     });
     secret_file::watch(&node);
+    start_discovery(&node, addresses.peer_addr);
     let membership = Membership {
         node: Arc::clone(&node),
         ourselves,
@@ -167,9 +170,34 @@ pub(crate) async fn start(
     })
 }
 
+fn start_discovery(node: &NodeContext, peer_addr: SocketAddr) {
+    if !node.config.discover {
+        return;
+    }
+    let listening = (!node.config.is_leaf()).then_some(peer_addr);
+    if listening.is_some_and(|address| address.ip().is_loopback()) {
+        tracing::warn!(
+            "this hub listens only on loopback, so no other machine can discover it; restart it \
+             with `--peer 0.0.0.0:{}`",
+            peer_addr.port()
+        );
+    }
+    let keyring = node.keyring.clone();
+    let hub_keys = move || match keyring.leaf() {
+        Some(leaf) => vec![leaf.hub_key],
+        None => keyring.hub_keys().iter().map(KeyPair::public).collect(),
+    };
+    let discovery = Discovery {
+        cluster: node.config.cluster.clone(),
+        hub_keys: Box::new(hub_keys),
+        listening,
+    };
+    node.spawn(discovery.run(node.found_hubs.clone()));
+}
+
 fn driver_config(config: &NodeConfig, local: LocalPeer, keyring: Keyring) -> DriverConfig {
     let engine = EngineConfig {
-        metered: local.metered,
+        is_leaf: local.is_leaf,
         report_period_ms: config.pull_interval_ms,
         ..EngineConfig::default()
     };
@@ -188,8 +216,8 @@ fn driver_config(config: &NodeConfig, local: LocalPeer, keyring: Keyring) -> Dri
 
 fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
     let AdvertisedAddresses { http, peer } = advertiser.find(std::iter::empty());
-    let metered = config.link == LinkKind::Metered;
-    if peer.is_empty() && !metered {
+    let is_leaf = config.is_leaf();
+    if peer.is_empty() && !is_leaf {
         tracing::warn!(
             "this node has no network address yet; it joins its cluster when it gets one"
         );
@@ -199,7 +227,7 @@ fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
         name: config.name.clone(),
         http,
         peer,
-        metered,
+        is_leaf,
         ephemeral: config.ephemeral,
         zone: config.zone.clone().unwrap_or_default(),
         weight: config.weight,

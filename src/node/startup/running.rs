@@ -1,6 +1,7 @@
 //! Starts and stops a node.
 
 use std::{
+    fs,
     net::SocketAddr,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -25,18 +26,26 @@ use grapevine_util::{
 use tokio::sync::{Mutex, watch};
 
 use super::{
-    addresses::PeerAddresses, catching_up::CatchUp, join::join, peering, seed_check::SeedCheck,
-    store::open_store,
+    addresses::PeerAddresses, catching_up::CatchUp, closed, existing_data::needs_secret,
+    join::join, peering, seed_check::SeedCheck, store::open_store,
 };
 use crate::{
     NodeError,
     access::{
-        first_token::FirstAccessToken, issuer_keys::KeyLoader, peer_audit::PeerAudit, standalone,
+        first_token::{self, FirstAccessToken},
+        issuer_keys::KeyLoader,
+        peer_audit::PeerAudit,
+        standalone,
     },
     context::NodeContext,
     features::{self, RunningFeatures, add_hooks},
     leaf::hub_server,
-    membership::{advertiser::Advertiser, id_handover::IdHandover, takeover::Takeover},
+    membership::{
+        advertiser::Advertiser,
+        id_handover::IdHandover,
+        reachability::{DialBackCall, Reachability},
+        takeover::Takeover,
+    },
     status::{census::Census, metrics::WorkerMetrics, view::NodeView},
     workers::{
         checkpoints::{CheckpointWorker, tombstone_retention},
@@ -105,9 +114,9 @@ impl NodeCore {
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
         let started = async {
             check_guarded(config, &store)?;
-            standalone::check_tokens(config, &store).await?;
-            features::check_layout(&store, config.features)?;
             let config = config_for(config, &store)?;
+            standalone::check_tokens(&config, &store).await?;
+            features::check_layout(&store, config.features)?;
             Self::run(config, addresses, advertiser, store.clone(), clock).await
         };
         let started = started.await;
@@ -123,7 +132,7 @@ impl NodeCore {
         &self.node.config.name
     }
 
-    /// The address on which it listens for peers. A metered node does not listen there.
+    /// The address on which it listens for peers. A leaf does not listen there.
     #[must_use]
     pub const fn peer_addr(&self) -> SocketAddr {
         self.peer_addr
@@ -218,15 +227,17 @@ impl NodeCore {
     ) -> Result<Self, NodeError> {
         let state = store.snapshot().state().clone();
         let is_new = state.cluster_mark() != ClusterMark::Founded && !state.is_standalone();
-        let is_founder = config.seeds.is_empty() || config.new_cluster;
         if config.new_cluster {
             found_cluster(&store).await?;
-        } else if is_founder {
-            start_without_seeds(&store).await?;
-        } else {
+        } else if config.looks_for_cluster() {
             expect_cluster(&store).await?;
+        } else {
+            start_without_seeds(&store).await?;
         }
-        let expects_seeds = !is_founder && store.snapshot().state().has_met_cluster();
+        remove_first_start(&config);
+        let expects_seeds = !config.seeds.is_empty()
+            && !config.new_cluster
+            && store.snapshot().state().has_met_cluster();
         let first_token = FirstAccessToken::open(&config, &store, &(clock.clone() as _)).await?;
         let key_loader = KeyLoader::open(&config).await?;
         let hints = open_hints(&config).await?;
@@ -242,7 +253,9 @@ impl NodeCore {
         };
         let metrics = WorkerMetrics::default();
         let takeover = Takeover::new(node.config.weight, is_new && !node.config.new_cluster);
+        let reachability = Reachability::start(&node);
         let cluster: Arc<dyn ClusterControl> = Arc::new(NodeView {
+            reachability: Arc::clone(&reachability),
             node: Arc::clone(&node),
             takeover: Arc::clone(&takeover),
             started: Instant::now(),
@@ -274,11 +287,14 @@ impl NodeCore {
             node.spawn(key_loader.run());
         }
         node.spawn(takeover.run(Arc::clone(&service)));
+        closed::close_on_request(&node, &service);
         let features = peering.features.finish(&node, &service);
         if let Some(audit) = &peering.audit {
             node.spawn_worker(audit.clone());
         }
-        let calls = service.serve_calls(features.endpoint(), node.stopping.clone());
+        let mut endpoint = features.endpoint();
+        endpoint.register::<DialBackCall>(reachability);
+        let calls = service.serve_calls(endpoint, node.stopping.clone());
         node.tasks.spawn(calls);
         Ok(Self {
             node,
@@ -306,6 +322,7 @@ impl std::fmt::Debug for NodeCore {
 /// features.
 pub(crate) async fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
     join(config, SettingValues::new()).await?;
+    closed::check(config)?;
     if let Some(leaf) = &config.leaf {
         config.name.clone_from(&leaf.name);
         config.cluster.clone_from(&leaf.cluster);
@@ -370,11 +387,22 @@ async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
 /// and read everything.
 fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
     let is_guarded = !config.accepts_any_peer() || config.insecure;
+    // The other errors advise a new secret, which the cluster of this store would refuse.
+    let unguarded = |error| {
+        let is_lost = config.cluster_secrets.is_empty() && needs_secret(store)?;
+        Ok::<_, NodeError>(if is_lost {
+            NodeError::SecretMissing
+        } else {
+            error
+        })
+    };
     if !is_guarded && Grants::new(store.clone()).has_tokens()? {
-        return Err(NodeError::PeersUnguarded);
+        return Err(unguarded(NodeError::PeersUnguarded)?);
     }
     if !is_guarded && config.jwt_issuer.is_some() {
-        return Err(NodeError::Jwt(GrantError::PeersUnguarded.to_string()));
+        return Err(unguarded(NodeError::Jwt(
+            GrantError::PeersUnguarded.to_string(),
+        ))?);
     }
     Ok(())
 }
@@ -389,5 +417,22 @@ fn config_for(config: &NodeConfig, store: &Store) -> Result<NodeConfig, NodeErro
         );
         config.cluster = cluster;
     }
+    // With discovery, a node with an empty disk must wait, because its cluster may just be off.
+    // Only the hub from `init` founds one: at its first start, or later if it has run alone.
+    if config.discover {
+        let has_run_alone = store.snapshot().state().is_standalone()
+            && first_token::is_stored(&config, &Grants::new(store.clone()));
+        config.new_cluster |= has_run_alone || config.setup().first_start().exists();
+    }
     Ok(config)
+}
+
+fn remove_first_start(config: &NodeConfig) {
+    let path = config.setup().first_start();
+    if let Err(error) = fs::remove_file(&path)
+        && path.exists()
+    {
+        let path = path.display();
+        tracing::warn!(%error, "delete {path}, or this hub founds a second cluster if it loses its disk");
+    }
 }

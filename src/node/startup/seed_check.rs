@@ -33,14 +33,14 @@ pub(crate) struct SeedCheck {
 }
 
 impl SeedCheck {
-    /// Starts the task. A metered node has none: it is no seed of others, so they found the
-    /// cluster.
+    /// Starts the task. A leaf has none: it is no seed of others, so they found the cluster. Nor
+    /// has a node with discovery, because its seeds may now be the addresses of other new nodes.
     pub(crate) fn start(node: &Arc<NodeContext>) -> Arc<Self> {
         let check = Arc::new(Self {
             node: Arc::clone(node),
             cause: watch::Sender::new(NOT_SYNCED.to_owned()),
         });
-        if !node.driver.local().metered && !node.has_met_cluster() {
+        if !node.driver.local().is_leaf && !node.config.discover && !node.has_met_cluster() {
             node.spawn(Arc::clone(&check).run());
         }
         check
@@ -110,11 +110,11 @@ impl SeedCheck {
         founded.map_err(|error| error.to_string())
     }
 
-    /// Returns the other members that check their seeds, which metered ones do not.
+    /// Returns the other members that check their seeds, which leaves do not.
     fn joined_nodes(&self) -> Result<BTreeSet<ReplicaId>, StoreError> {
         let this_store = self.node.store.identity().store_id;
         let mut members = self.node.member_list.read()?.members;
-        members.retain(|_, member| member.store_id != this_store && !member.metered);
+        members.retain(|_, member| member.store_id != this_store && !member.is_leaf);
         Ok(members.into_keys().collect())
     }
 

@@ -28,7 +28,7 @@ pub(crate) async fn wait(
     kind: BarrierKind,
     within: Duration,
 ) -> Result<(), Vec<MemberStatus>> {
-    let result = if node.driver.local().metered {
+    let result = if node.driver.local().is_leaf {
         wait_at_leaf(node, view, kind, within).await
     } else {
         wait_at_hub(node, view, kind, within).await

@@ -133,7 +133,7 @@ async fn export_traffic(node: &NodeContext, out: &mut Exposition) {
     );
     let help = "Bytes sent to a peer";
     out.counts("grapevine_peer_sent_bytes", help, bytes(|of| of.bytes_out));
-    let waiting = node.driver.peers().await;
+    let waiting = node.driver.reachable_peers().await;
     let waiting = waiting.iter().filter_map(|report| {
         let name = &report.info.as_ref()?.name;
         Some((labels("peer", name), to_f64(report.waiting_bytes)))
@@ -151,7 +151,7 @@ fn export_members(node: &NodeContext, members: &[MemberStatus], out: &mut Exposi
     out.gauge("grapevine_members", help, to_f64(members.len()));
     let others = members.iter().filter(|member| member.route != Route::Local);
     // A leaf knows only the state of its hub. Without a link, it reaches none of the hubs.
-    let is_leaf = node.driver.local().metered;
+    let is_leaf = node.driver.local().is_leaf;
     let has_link = others.clone().any(|member| member.alive);
     let is_known = |member: &&MemberStatus| !is_leaf || member.alive || !(has_link || member.leaf);
     let mut others: Vec<_> = others.filter(is_known).collect();

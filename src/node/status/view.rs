@@ -12,7 +12,7 @@ use grapevine_cluster::{
     driver::{Driver, PeerReport},
 };
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::FeatureSet;
+use grapevine_model::{FeatureSet, LeafId};
 use grapevine_sync::engine::BarrierKind;
 use grapevine_telemetry::metrics::Exposition;
 
@@ -24,7 +24,7 @@ use crate::{
     access::secret_file::hub_key_warning,
     context::{KnownMembers, NodeContext, read_member_list},
     leaf::hub_requests::fetch_hub_view,
-    membership::takeover::Takeover,
+    membership::{reachability::Reachability, takeover::Takeover},
     startup::{
         catching_up::{CatchUpStatus, has_downloaded},
         seed_check::SeedCheck,
@@ -43,6 +43,7 @@ pub(crate) struct NodeView {
     pub(crate) seeds: Arc<SeedCheck>,
     pub(crate) catching_up: CatchUpStatus,
     pub(crate) takeover: Arc<Takeover>,
+    pub(crate) reachability: Arc<Reachability>,
 }
 
 #[async_trait::async_trait]
@@ -79,6 +80,13 @@ impl MemberView for NodeView {
         members
     }
 
+    async fn reachable_members(&self) -> Vec<MemberStatus> {
+        let peers = self.node.driver.reachable_peers().await;
+        let mut members = self.member_statuses(&self.node.known(), &peers);
+        members.retain(|member| member.alive);
+        members
+    }
+
     fn driver(&self) -> Option<&Driver> {
         Some(&self.node.driver)
     }
@@ -93,6 +101,7 @@ impl ClusterView for NodeView {
             replica: self.node.store.replica(),
             http: self.node.driver.local().http.clone(),
             peer: self.node.driver.local().peer.clone(),
+            discovers: self.node.config.discover,
             root: self.node.store.snapshot().state().root(),
             uptime: self.started.elapsed(),
         }
@@ -139,7 +148,7 @@ impl ClusterControl for NodeView {
     }
 
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {
-        if self.node.driver.local().metered {
+        if self.node.driver.local().is_leaf {
             return Err(ForgetError::Leaf);
         }
         let failed = |error: MemberListError| ForgetError::MemberList(error.to_string());
@@ -180,6 +189,7 @@ impl ClusterControl for NodeView {
         warnings.extend(self.node.eviction_status.borrow().warnings());
         warnings.extend(self.node.driver.hub_warning());
         warnings.extend(self.node.driver.clock_warning());
+        warnings.extend(self.reachability.warning());
         warnings.extend(hub_key_warning(&self.node));
         warnings
     }
@@ -220,7 +230,7 @@ impl NodeView {
     /// state stays unknown.
     async fn complete_from_hub(&self, members: &mut [MemberStatus]) -> bool {
         let is_known = |member: &MemberStatus| matches!(member.route, Route::Local | Route::Direct);
-        if !self.node.driver.local().metered || members.iter().all(is_known) {
+        if !self.node.driver.local().is_leaf || members.iter().all(is_known) {
             return true;
         }
         let Some(view) = fetch_hub_view(&self.node.driver).await else {
@@ -239,7 +249,7 @@ impl NodeView {
             let status = MemberStatus {
                 version: member.version.clone(),
                 features: member.features,
-                leaf: member.metered,
+                leaf: member.is_leaf,
                 ephemeral: member.ephemeral,
                 secret_fingerprints: member.secret_fingerprints.clone(),
                 ..unheard_member(*replica, &member.name, &member.http, &member.peer)
@@ -249,7 +259,7 @@ impl NodeView {
         for info in reports.iter().filter_map(|report| report.info.as_ref()) {
             let entry = || unheard_member(info.replica, &info.name, &info.http, &info.peer);
             let member = members.entry(info.replica).or_insert_with(entry);
-            member.leaf = info.metered;
+            member.leaf = info.is_leaf;
             member.ephemeral = info.ephemeral;
         }
         let traffic = self.node.driver.traffic_by_peer();
@@ -276,7 +286,13 @@ impl NodeView {
                 .as_ref()
                 .and_then(|info| conditions.get(&info.store).copied());
             member.agrees = status.agrees;
-            member.lag = status.backlog.map(|backlog| backlog.outgoing);
+            // A vector also counts the writes outside a scope, so only a zero is exact.
+            let to_scoped = LeafId::is_scoped(status.replica);
+            let from_hub = self.node.store.identity().is_scoped();
+            let lag = status.backlog.map(|backlog| backlog.outgoing);
+            member.lag = lag.filter(|writes| !to_scoped || *writes == 0);
+            let missing = status.backlog.map(|backlog| backlog.incoming);
+            let remaining_ms = status.remaining_ms.filter(|_| !to_scoped && !from_hub);
             member.clock_offset_ms = report.clock_offset_ms;
             member.last_heard = status.last_heard_ms.map(Duration::from_millis);
             member.alive = member
@@ -286,8 +302,8 @@ impl NodeView {
             member.transfer = TransferStatus {
                 bytes_in: traffic.bytes_in,
                 bytes_out: traffic.bytes_out,
-                missing: status.backlog.map(|backlog| backlog.incoming),
-                remaining: status.remaining_ms.map(Duration::from_millis),
+                missing: missing.filter(|writes| !from_hub || *writes == 0),
+                remaining: remaining_ms.map(Duration::from_millis),
                 stalled: status.is_stalled,
                 lacks_copy: status.lacks_copy,
                 behind: status.behind_ms.map(Duration::from_millis),
@@ -310,7 +326,7 @@ impl NodeView {
                 secret_fingerprints: listed
                     .map(|member| member.secret_fingerprints)
                     .unwrap_or_default(),
-                leaf: local.metered,
+                leaf: local.is_leaf,
                 ephemeral: local.ephemeral,
                 alive: true,
                 condition: conditions.get(&store_id).copied(),

@@ -77,7 +77,7 @@ impl Worker for CheckpointWorker {
             && let Some(ours) = self.node.store.replica()
         {
             let alive = alive(&*self.cluster).await;
-            let prunes_all = !self.node.driver.local().metered
+            let prunes_all = !self.node.driver.local().is_leaf
                 || (self.node.store.identity().leaf.is_none()
                     && self.node.known().incarnations.len() <= MAX_MEMBERS_PRUNED_BY_LEAF);
             let origin = Origin::from(ours).to_string();

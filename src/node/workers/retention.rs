@@ -167,7 +167,7 @@ fn changed_topics(
     for id in snapshot.state().present().iter() {
         let state = snapshot.state().partition(id);
         let old = since.map(|state| state.partition(id));
-        let is_unchanged = old.is_some_and(|old| old.steps == state.steps);
+        let is_unchanged = old.is_some_and(|old| old.change_count == state.change_count);
         // One look-up saves reading a partition that has no topics.
         if is_unchanged || !snapshot.may_have(id, Collection::Topics)? {
             continue;

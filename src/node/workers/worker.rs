@@ -12,14 +12,14 @@ pub(crate) use grapevine_service::worker::{Worker, blocking};
 
 /// Returns the live members that share the background work.
 pub(crate) async fn alive(cluster: &dyn MemberView) -> Vec<ReplicaId> {
-    workers(cluster.known_members().await)
+    workers(cluster.reachable_members().await)
 }
 
-/// Returns the live hubs among `members`, or without one the live leaves. Leaves do not know of
+/// Returns the hubs among the live `members`, or without one the leaves. Leaves do not know of
 /// each other who is alive, so many of them would do the same work.
 fn workers(mut members: Vec<MemberStatus>) -> Vec<ReplicaId> {
-    let has_hub = members.iter().any(|member| member.alive && !member.leaf);
-    members.retain(|member| member.alive && !(has_hub && member.leaf));
+    let has_hub = members.iter().any(|member| !member.leaf);
+    members.retain(|member| !(has_hub && member.leaf));
     members.iter().map(|member| member.replica).collect()
 }
 
@@ -72,7 +72,7 @@ impl WorkShare {
         feature: FeatureName,
     ) -> Option<Self> {
         let mut share = Self::new(store, cluster).await?;
-        let mut members = cluster.known_members().await;
+        let mut members = cluster.reachable_members().await;
         members.retain(|member| member.features.contains(feature));
         share.alive = workers(members);
         share.alive.contains(&share.ours).then_some(share)

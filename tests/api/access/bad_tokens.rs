@@ -186,6 +186,7 @@ async fn a_stream_ends_when_its_token_is_revoked() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
     let world = World::with_nodes(1).await;
     let admin = world.first().await;

@@ -319,6 +319,7 @@ async fn removed_fields_count_with_their_names() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_prefix_with_too_many_idempotency_keys_refuses_only_further_ones() {
     let site = Site::start().await;
     let key = format!("ann/{}", "x".repeat(1_000));
@@ -375,6 +376,7 @@ async fn the_history_of_contacts_counts_for_the_allowance() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_busy_limited_token_forgets_its_own_oldest_keys_and_is_not_refused() {
     let site = Site::start().await;
     let key = format!("ann/{}", "x".repeat(1_000));

@@ -18,11 +18,12 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 36] = [
+const ADMIN: [&str; 37] = [
     "createInvitation",
     "listInvitations",
     "revokeInvitation",
     "setScope",
+    "addWritePrefixes",
     "putSchema",
     "deleteSchema",
     "checkSchema",
@@ -177,6 +178,7 @@ impl<'a> Operation<'a> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn every_operation_checks_the_rights_of_its_token() {
     let world = World::with_nodes(1).await;
     let admin = world.first().await;

@@ -205,6 +205,7 @@ async fn a_deleted_group_stays_apart_from_a_new_one_and_an_edit_brings_it_back()
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn edits_of_a_group_with_many_members_merge() {
     let server = TestNode::start_api()
         .limits(|limits| limits.max_body_bytes = 8 << 20)
@@ -241,6 +242,7 @@ async fn edits_of_a_group_with_many_members_merge() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_rename_merges_with_edits_on_a_node_that_was_cut_off() {
     for is_from_page in [false, true] {
         let site = TestCluster::new();

@@ -18,6 +18,7 @@ fn photo(byte: u8, bytes: usize) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_large_photo_is_stored_and_one_without_room_does_not_stop_the_other_edits() {
     let server = TestNode::start_api()
         .limits(|limits| limits.max_body_bytes = 8 << 20)

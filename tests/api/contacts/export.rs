@@ -154,6 +154,7 @@ async fn unread(server: &TestNode, method: &str, path: &str) -> TcpStream {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn exports_that_no_client_reads_do_not_hold_up_other_requests() {
     const THREADS: usize = 4;
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -276,6 +276,7 @@ fn all_files() -> Vec<(&'static str, String, Vec<u8>)> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn importing_a_file_again_or_its_exports_on_any_node_changes_nothing() {
     let one = TestNode::start_api().await;
     for (content_type, name, bytes) in all_files() {

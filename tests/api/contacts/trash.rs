@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::support::{
     nodes::TestNode,
     responses::{expect, expect_problem},
-    wait::eventually,
+    wait::next_millisecond,
 };
 
 async fn put(server: &TestNode, id: &str, contact: Value) -> Value {
@@ -22,13 +22,8 @@ async fn get(server: &TestNode, id: &str) -> Value {
 async fn delete(server: &TestNode, id: &str) -> String {
     expect(server.delete(&format!("/v1/contacts/{id}")).await, 204).await;
     let at = trash(server, "").await["items"][0]["deleted_at"].clone();
-    let at = at.as_str().expect("a time").to_owned();
-    let time = humantime::parse_rfc3339(&at).expect("RFC 3339");
-    eventually("the next millisecond", async || {
-        time.elapsed().ok().filter(|age| age.as_millis() > 0)
-    })
-    .await;
-    at
+    next_millisecond().await;
+    at.as_str().expect("a time").to_owned()
 }
 
 async fn trash(server: &TestNode, query: &str) -> Value {

@@ -119,6 +119,7 @@ async fn a_batch_that_is_retried_counts_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn each_count_of_a_repeated_batch_returns_its_first_result() {
     let server = TestNode::start_api().await;
     let count = json!({"collection": "counters", "op": "increment", "key": "visits"});

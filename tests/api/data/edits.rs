@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
-use crate::support::{nodes::TestNode, responses::expect, wait::eventually};
+use crate::support::{nodes::TestNode, responses::expect, wait::next_millisecond};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -186,6 +186,7 @@ fn any_write(collection: &str) -> BoxedStrategy<Value> {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn batches_and_edits_with_fresh_versions_give_the_same_values() {
     let runtime = Runtime::new().expect("a runtime");
     let nodes = [(); 2].map(|()| runtime.block_on(async { TestNode::start_api().await }));
@@ -212,11 +213,7 @@ async fn compare(
             continue;
         }
         // A deleted key has no version, so only a later time puts the next edit after the deletion.
-        let last_ms = offline.node.service().local.now_ms();
-        eventually("the next millisecond", async || {
-            (offline.node.service().local.now_ms() > last_ms).then_some(())
-        })
-        .await;
+        next_millisecond().await;
         let result = offline.edit(write, &offline.version().await, 0).await;
         prop_assert!(
             result["why"].is_null() && result["later"].is_null(),

@@ -195,6 +195,7 @@ async fn results_and_cursors_are_the_same_with_and_without_an_index() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn results_are_the_same_with_a_layout() {
     check_shared_cases(&TestNode::start_api().sharded(2, 1).await).await;
 }

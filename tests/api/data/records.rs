@@ -6,6 +6,7 @@ use uuid::Uuid;
 use crate::support::{
     nodes::TestNode,
     responses::{expect, expect_problem},
+    wait::next_millisecond,
 };
 
 const PATH: &str = "/v1/maps/car";
@@ -38,6 +39,7 @@ impl Record {
             edit["key"] = json!("car");
             edit["version"] = self.version.clone();
         }
+        next_millisecond().await;
         let body = json!({"now": 0, "edits": edits});
         let response = self.server.json("POST", "/v1/merge", &body).await;
         expect(response, 200).await["results"][edits.len() - 1].take()

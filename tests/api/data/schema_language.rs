@@ -64,7 +64,11 @@ async fn a_bad_schema_is_refused_with_its_reason() {
         let problem = expect_problem(response, 422, Some("schema")).await;
         assert!(problem["detail"].to_string().contains(reason), "{problem}");
     }
-    expect(node.json("PUT", "/v1/schemas/o%2F*", &json!({})).await, 422).await;
+    expect(
+        node.json("PUT", "/v1/schemas/o%2Fa*", &json!({})).await,
+        422,
+    )
+    .await;
     assert_eq!(
         expect(node.get("/v1/schemas").await, 200).await["items"],
         json!([])

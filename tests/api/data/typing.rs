@@ -239,6 +239,28 @@ async fn settling_keeps_the_values_that_the_person_was_not_shown() {
 }
 
 #[tokio::test]
+async fn a_part_of_an_address_stays_when_a_later_write_has_taken_it_over() {
+    let node = TestNode::start_api().await;
+    let address = |part: &str, text: &str| json!({"addresses": {"a": {part: text}}});
+    for is_online in [true, false] {
+        let mut field = Field::new(&node, TARGETS[3]).await;
+        let version = field.read().await.version;
+        field.save(0, &version, address("street", "Ann's")).await;
+        field.save(1, &version, address("locality", "Oslo")).await;
+        // This write replaces the cell of Ann's street. Bob has seen neither of them.
+        let label = address("label", "home");
+        if is_online {
+            expect(node.json("PATCH", &field.path(), &label).await, 200).await;
+        } else {
+            field.save(0, &version, label).await;
+        }
+        field.save(1, &version, address("street", "Bob's")).await;
+        let texts = field.texts().await;
+        assert_eq!(texts, ["Ann's", "Bob's"].map(String::from).into());
+    }
+}
+
+#[tokio::test]
 async fn more_conflicts_than_a_version_can_name_stay_too() {
     let node = TestNode::start_api().await;
     let mut field = Field::new(&node, TARGETS[0]).await;
@@ -257,6 +279,7 @@ async fn more_conflicts_than_a_version_can_name_stay_too() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn random_histories_match_the_model() {
     let runtime = Runtime::new().expect("the runtime starts");
     let node = runtime.block_on(async { TestNode::start_api().await });

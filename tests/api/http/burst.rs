@@ -43,6 +43,7 @@ async fn stall(store: &Store) -> mpsc::Sender<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_write() {
     let server = TestNode::start_api()
         .store(|options| {

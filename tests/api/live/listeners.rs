@@ -12,7 +12,6 @@ use crate::{
     support::{
         nodes::TestNode,
         responses::{expect, send},
-        shards::is_sharded_run,
         wait::{DEADLINE, eventually},
     },
 };
@@ -48,10 +47,6 @@ async fn a_listener_keeps_no_old_data_in_use() {
 
 #[tokio::test]
 async fn a_listener_among_thousands_gets_exactly_the_changes_since_it_began() {
-    // The second service below does not serve calls, so it has no known cut.
-    if is_sharded_run() {
-        return;
-    }
     let server = TestNode::start_api().await;
     let service = Arc::new(Service::new(
         server.store().clone(),

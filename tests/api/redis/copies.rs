@@ -23,6 +23,7 @@ async fn a_renamed_key_keeps_its_content_type_and_its_json_values() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_command_that_copies_never_shrinks_a_large_set() {
     let world = world().await;
     let mut client = connect(&world).await;

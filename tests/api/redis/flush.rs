@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use grapevine_crdt::raw::Fence;
-use grapevine_model::{Collection, EntityId, kv};
+use grapevine_model::{Collection, EntityId, Mutation, kv};
 use grapevine_store::WriteMode;
 use serde_json::json;
 
@@ -27,8 +27,9 @@ pub(super) async fn put_fenced(world: &World, key: &str) {
             let token = 1;
             let lease = "lease".to_owned();
             let value = kv::encode("a/b", b"1", None).expect("a valid value");
-            batch.write_under(Some(&Fence::new(lease, token)), &id, |edit| {
-                Ok::<_, Infallible>((kv::put(edit.entity, value, edit.dot, edit.time), ()))
+            batch.write(&id, |edit| {
+                let cells = Mutation::from(kv::put(edit.entity, value, edit.dot, edit.time));
+                Ok::<_, Infallible>((cells.under(Some(Fence::new(lease, token))), ()))
             })
         });
     written

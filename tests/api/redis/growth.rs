@@ -13,6 +13,7 @@ async fn count_keys(client: &mut RedisClient) -> usize {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn dbsize_counts_each_key_once_whatever_collections_have_it() {
     const REDIS: [&str; 9] = [
         "SET # 1",

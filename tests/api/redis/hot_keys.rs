@@ -23,6 +23,7 @@ const COMMANDS: [&str; 14] = [
 ];
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn commands_in_a_pipeline_have_the_replies_of_single_ones() {
     let world = world().await;
     let mut client = connect(&world).await;

@@ -33,6 +33,7 @@ fn members(reply: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_large_set_is_deleted_before_the_next_command_runs_but_not_in_a_transaction() {
     let world = world().await;
     let mut client = connect(&world).await;
@@ -62,6 +63,7 @@ async fn a_large_set_is_deleted_before_the_next_command_runs_but_not_in_a_transa
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_large_set_expires_by_one_write_and_its_key_can_be_used_again() {
     let world = world().await;
     let mut client = connect(&world).await;
@@ -94,6 +96,7 @@ async fn a_large_set_expires_by_one_write_and_its_key_can_be_used_again() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_set_of_long_members_is_deleted_in_several_commits() {
     let world = world().await;
     let mut client = connect(&world).await;
@@ -112,6 +115,7 @@ async fn a_set_of_long_members_is_deleted_in_several_commits() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_number_stays_a_number_while_the_large_set_behind_it_is_deleted() {
     let world = world().await;
     let mut client = connect(&world).await;

@@ -105,6 +105,7 @@ fn comparable(value: Value) -> Value {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_loaded_cluster_responds_like_its_original() {
     for is_sharded in [false, true] {
         let directory = tempfile::tempdir().expect("a temporary directory");

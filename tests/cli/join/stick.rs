@@ -73,6 +73,7 @@ impl Sites {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_ship_joins_syncs_rejoins_and_is_locked_out_by_stick() {
     let mut sites = Sites::new().await;
     sites.follow("## Join").await;
@@ -129,6 +130,7 @@ async fn a_ship_joins_syncs_rejoins_and_is_locked_out_by_stick() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_ship_outlives_a_rotation_and_gives_its_writes_to_hubs_that_have_forgotten_it() {
     let mut sites = Sites::new().await;
     let stick = sites.stick.clone();

@@ -151,12 +151,14 @@ async fn check_later_writes(nodes: &[TestNode], count: usize, sync: impl AsyncFn
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_later_write_is_visible_on_all_nodes_whatever_a_client_has_invented() {
     let cluster = start().await;
     check_later_writes(&cluster.nodes, 32, async || cluster.sync().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_later_write_is_visible_with_a_layout_whatever_a_client_has_invented() {
     let site = TestCluster::new();
     let mut config = site.config("gateway", &[]);

@@ -251,6 +251,7 @@ async fn a_value_that_a_short_lived_one_replaced_is_reported_as_deleted() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_change_is_sent_although_the_node_forgets_the_moment_between_two_pages() {
     let cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
     let node = &cluster.nodes[0];

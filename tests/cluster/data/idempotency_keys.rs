@@ -116,6 +116,7 @@ async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_retur
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
     let site = TestCluster::new();
     let mut config = site.config("ann", &[]);

@@ -150,6 +150,7 @@ async fn a_seed_may_be_a_host_name_and_one_that_fails_to_resolve_causes_no_delay
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_large_catch_up_comes_in_pages() {
     const WRITES: usize = 10_000;
     let site = TestCluster::new();
@@ -274,6 +275,7 @@ async fn a_node_that_listens_on_every_address_is_reached_at_its_advertised_one()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_contact_that_three_nodes_grew_too_large_still_syncs_and_can_be_removed() {
     const BYTES: usize = 6 * 1024 * 1024;
     let site = TestCluster::new();

@@ -110,6 +110,7 @@ impl Pair {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_examples_in_the_documentation_are_true() {
     let rows = include_str!("../../../docs/reference/merging.md").lines();
     let rows: Vec<_> = rows

@@ -42,6 +42,7 @@ async fn list(client: &reqwest::Client, node: &TestNode) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_message_reaches_listeners_on_every_node_in_one_order() {
     let site = TestCluster::new();
     let start = |name, seeds: &[&TestNode]| {

@@ -142,6 +142,7 @@ impl Values {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_typed_crdts_merge_as_nodes_do() -> Result<()> {
     let site = TestCluster::new();
     let mut random = StdRng::seed_from_u64(1);

@@ -128,7 +128,7 @@ enum Puts {
     Mix,
 }
 
-/// Metered nodes listen nowhere, so only bundles connect them.
+/// Leaves listen nowhere, so only bundles connect them.
 pub(super) async fn start_apart(site: &TestCluster) -> Result<[Node; 2]> {
     let start = |name| builder(site, name).metered().start();
     Ok([start("office").await?, start("van").await?])

@@ -99,6 +99,7 @@ enum_test!(
 enum_test!(an_untagged_enum_is_one_value, untagged);
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn named_structs_and_maps_merge_at_any_depth() -> Result<()> {
     fn entries(parts: &[u8]) -> BTreeMap<String, u8> {
         let names = ["$replace", "$base64", "$", "$whole"].map(str::to_owned);
@@ -118,6 +119,7 @@ async fn named_structs_and_maps_merge_at_any_depth() -> Result<()> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_field_is_one_value_by_default() -> Result<()> {
     fn at(part: u8) -> Point {
         point(&[part % 2, part / 2])
@@ -177,6 +179,7 @@ async fn a_path_that_names_no_plain_struct_or_map_is_refused() -> Result<()> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_skipped_field_is_a_value_too() -> Result<()> {
     shapes! {
         #[derive(Default)]

@@ -112,6 +112,7 @@ async fn concurrent_updates_on_one_node_all_count() -> Result<()> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_slow_reader_loses_no_change_also_across_a_restart() -> Result<()> {
     let site = TestCluster::new();
     let mut node = builder(&site, "kiosk").start().await?;
@@ -181,6 +182,7 @@ async fn a_write_that_a_read_would_not_return_is_refused() -> Result<()> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn any_json_comes_back_also_with_names_that_have_a_meaning() -> Result<()> {
     let node = Node::temporary().await?;
     let mut values = vec![json!({}), json!(null), json!({"a": null}), json!({"a": {}})];
@@ -244,6 +246,7 @@ async fn a_renamed_field_keeps_the_name_that_the_old_program_reads() -> Result<(
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn an_addition_never_breaks_a_record() -> Result<()> {
     let node = Node::temporary().await?;
     let crates = node.table::<Crate>("");

@@ -125,6 +125,7 @@ async fn contacts(node: &TestNode) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
     let site = TestCluster::new();
     let home = TestNode::start(impatient(site.config("home", &[]))).await;
@@ -283,6 +284,7 @@ async fn a_ship_that_has_rejoined_gets_a_second_bundle_before_it_sends_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn two_sites_that_evicted_each_other_rejoin_and_bring_nothing_back() {
     let site = TestCluster::new();
     let home = TestNode::start(forgetful(site.config("home", &[]))).await;

@@ -25,8 +25,8 @@ async fn a_leaf_leaves_a_hub_that_cannot_store_and_stays_if_no_hub_can() {
         .start("shop", &[])
         .connector(site.network())
         .driver(|config| {
-            config.local.metered = true;
-            config.engine.metered = true;
+            config.local.is_leaf = true;
+            config.engine.is_leaf = true;
             config.failback_period = Duration::from_millis(20);
             config.fitness_check_period = Duration::from_millis(20);
         })
@@ -49,11 +49,13 @@ async fn a_leaf_leaves_a_hub_that_cannot_store_and_stays_if_no_hub_can() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_leaves_of_two_hubs_that_are_cut_off_from_each_other_meet_at_one() {
     Box::pin(leaves_meet(|hub| hub.peer_addr().to_string())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn leaves_move_over_websockets_too() {
     Box::pin(leaves_meet(url)).await;
 }

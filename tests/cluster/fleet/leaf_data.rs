@@ -70,6 +70,7 @@ fn replica(node: &TestNode) -> ReplicaId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn after_a_restore_leaves_give_user_data_back_and_take_the_system_data_of_the_hub() {
     let site = TestCluster::new();
     let old = site.start("old", &[]).secret().founder().await;
@@ -191,7 +192,7 @@ async fn a_leaf_gets_neither_another_role_nor_many_places_in_the_member_list() {
         name: "shop".to_owned(),
         http: String::new(),
         peer: String::new(),
-        metered: true,
+        is_leaf: true,
         ephemeral: false,
         zone: String::new(),
         weight: 0,
@@ -201,7 +202,7 @@ async fn a_leaf_gets_neither_another_role_nor_many_places_in_the_member_list() {
         secret_fingerprints: Vec::new(),
     };
     let forgeries: [fn(&mut Member); 3] = [
-        |member| member.metered = false,
+        |member| member.is_leaf = false,
         |member| member.name.push('2'),
         |member| member.store_id = Uuid::now_v7(),
     ];

@@ -19,6 +19,7 @@ async fn relayed(node: &TestNode) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn hubs_without_a_direct_link_confirm_writes_give_out_leases_and_get_a_layout() {
     let site = TestCluster::new();
     let names: Vec<_> = (0..=MAX_FULL_MESH)

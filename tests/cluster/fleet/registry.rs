@@ -6,7 +6,9 @@ use futures_util::future::join_all;
 use grapevine_cluster::registry::{
     InvitationId, InvitationTerms, KeyState, Registry, RegistryError,
 };
-use grapevine_model::{Bearer, GrantDraft, LeafBinding, PartitionId, RegistryEntry, Role};
+use grapevine_model::{
+    Bearer, Grant, GrantDraft, GrantId, LeafBinding, PartitionId, RegistryEntry, Role,
+};
 use grapevine_secret::{
     InvitationSecret, JoinGrant, JoinRefusal, JoinRequest, JoinResponse, Keyring, NodeKind,
     PublicKey, Secret, Secrets,
@@ -73,6 +75,24 @@ impl Hub {
         let (JoinGrant::Leaf { token, .. } | JoinGrant::Hub { token, .. }) = grant;
         let bearer = token.as_deref().and_then(Bearer::parse).expect("a token");
         self.grants.is_active(bearer.id()).expect("the store reads")
+    }
+
+    /// Creates the token of a till in the shop with the key of `machine`.
+    async fn till(&self, machine: Option<u32>) -> GrantId {
+        let draft = GrantDraft {
+            role: Role::Write,
+            ..GrantDraft::admin("till")
+        };
+        let leaf = LeafBinding {
+            name: "shop".to_owned(),
+            key: machine.map(|machine| *key(machine).bytes()),
+        };
+        let created = self.grants.create_for_leaf(draft, Some(leaf), 0).await;
+        created.expect("a token").0.id()
+    }
+
+    fn accepts_till(&self, till: GrantId) -> bool {
+        self.grants.is_active(till).expect("the store reads")
     }
 
     async fn conflicts(&self) -> Vec<String> {
@@ -203,6 +223,7 @@ async fn hubs_that_were_apart_report_extra_joins_and_a_lock_out_wins_the_merge()
     let [bob, ann] = [0, 1].map(|index| Hub::new(&cluster.nodes[index]));
     let single = ann.invite(named("shop")).await;
     let stolen = ann.invite(image(9)).await;
+    let till = ann.till(None).await;
     cluster.sync().await;
     let honest = ann.join(&single, 1, "x").await.expect("the last use");
     bob.join(&single, 2, "x").await.expect("the last use");
@@ -213,6 +234,11 @@ async fn hubs_that_were_apart_report_extra_joins_and_a_lock_out_wins_the_merge()
         "{conflicts}"
     );
     ann.lock_out(&key(2).to_string()).await;
+    ann.registry
+        .revoke_late_joins()
+        .await
+        .expect("the store works");
+    assert!(ann.accepts_till(till));
     assert!(ann.accepts(1) && ann.accepts_token(&honest) && !ann.accepts(2));
     assert_eq!(ann.conflicts().await, [""; 0]);
 
@@ -240,6 +266,47 @@ async fn hubs_that_were_apart_report_extra_joins_and_a_lock_out_wins_the_merge()
         assert!(!hub.accepts(3) && !hub.accepts_token(&grant));
         assert!(!hub.grants.is_active(token.id()).expect("the store reads"));
         assert!(hub.conflicts().await[0].contains("thief"));
+    }
+}
+
+#[tokio::test]
+async fn tills_survive_new_machines_but_no_lock_out_even_at_a_hub_that_has_not_seen_them() {
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["ann", "bob"]).await;
+    let [ann, bob] = [0, 1].map(|node| Hub::new(&cluster.nodes[node]));
+    let mut tills = Vec::new();
+    for machine in 1..=3 {
+        let secret = ann.invite(named("shop")).await;
+        ann.join(&secret, machine, "x").await.expect("a use");
+        tills.push(ann.till(Some(machine)).await);
+    }
+    assert!(tills.iter().all(|till| ann.accepts_till(*till)));
+    cluster.sync().await;
+
+    // Bob hears of the lock-out late. Until then, he makes tokens, and replaces the machine.
+    tills.extend([bob.till(None).await, bob.till(Some(1)).await]);
+    let replacement = bob.invite(named("shop")).await;
+    bob.join(&replacement, 4, "x").await.expect("a use");
+    let created_at = cluster.nodes[1].store().clock();
+    eventually("a later time", async || {
+        ann.invite(image(1)).await;
+        (cluster.nodes[0].store().clock() > created_at).then_some(())
+    })
+    .await;
+    ann.lock_out("shop").await;
+    cluster.sync().await;
+    let again = ann.invite(named("shop")).await;
+    let new_till = ann.till(None).await;
+    ann.join(&again, 5, "x").await.expect("a use");
+    assert!(ann.accepts_till(new_till));
+    for till in tills {
+        assert!(!ann.accepts_till(till));
+        // A leaf with a scope knows no keys, and sees only this.
+        let stored = cluster.nodes[0]
+            .store()
+            .snapshot()
+            .entity(&till.entity_id());
+        let entity = stored.expect("the store reads").unwrap_or_default();
+        assert_eq!(Grant::read(till, &entity), None);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Nodes behind slow and indirect links. A metered node has only the connection to its seed, so a
+//! Nodes behind slow and indirect links. A leaf has only the connection to its seed, so a
 //! proxy in front of the seed carries all of its traffic.
 
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn config(site: &TestCluster, name: &str, seeds: &[&TestNode]) -> NodeConfig {
     config
 }
 
-/// Starts a metered node that reaches `shore` through a proxy.
+/// Starts a leaf that reaches `shore` through a proxy.
 async fn ship(
     site: &TestCluster,
     name: &str,
@@ -88,6 +88,7 @@ async fn agrees(node: &TestNode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_backlog_crosses_a_slow_link_once_and_new_writes_overtake_it() {
     const BYTES: u64 = 1_500_000;
     let site = TestCluster::new();
@@ -113,6 +114,7 @@ async fn a_backlog_crosses_a_slow_link_once_and_new_writes_overtake_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_leaf_is_ready_before_a_backlog_of_files_has_arrived() {
     let site = TestCluster::new();
     let home = TestNode::start(config(&site, "home", &[])).await;
@@ -130,6 +132,7 @@ async fn a_leaf_is_ready_before_a_backlog_of_files_has_arrived() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn edits_of_a_record_overtake_its_files_in_both_directions() {
     const PARTS: usize = 10;
     let site = TestCluster::new();
@@ -162,6 +165,7 @@ async fn edits_of_a_record_overtake_its_files_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_value_that_no_single_connection_can_carry_arrives() {
     const BYTES: usize = 600_000;
     let site = TestCluster::new();
@@ -216,6 +220,7 @@ async fn writes_of_all_members_reach_a_ship_by_pushes_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn two_ships_see_each_other_collect_garbage_and_can_leave() {
     let site = TestCluster::new();
     let impatient = |name| {
@@ -262,6 +267,7 @@ async fn two_ships_see_each_other_collect_garbage_and_can_leave() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_wait_and_a_leave_end_while_writes_go_on() {
     let site = TestCluster::new();
     let shape = Shape {

@@ -45,6 +45,7 @@ fn leaf(site: &TestCluster, seeds: Vec<String>) -> NodeConfig {
         hub_key: key.public(),
         secret: InvitationSecret::random(),
         write_prefixes: None,
+        discover: false,
     };
     let credential = LeafCredential::new(&invitation, key, config.name.clone(), Key::random());
     NodeConfig {
@@ -225,8 +226,8 @@ async fn a_leaf_returns_to_the_hub_that_it_prefers_after_a_failover() {
         .start("shop", &[])
         .connector(site.network())
         .driver(|config| {
-            config.local.metered = true;
-            config.engine.metered = true;
+            config.local.is_leaf = true;
+            config.engine.is_leaf = true;
             config.failback_period = Duration::from_millis(100);
         })
         .await;

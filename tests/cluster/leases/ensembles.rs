@@ -25,6 +25,7 @@ async fn follows(node: &Site, leading: &Site) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_refused_command_changes_nothing_however_often_it_is_repeated() {
     let sites = Sites::start(5, 3).await;
     let nodes = &sites.nodes;

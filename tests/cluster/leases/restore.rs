@@ -107,6 +107,7 @@ async fn original(min_token: u64) -> (u64, Vec<u8>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn tokens_rise_with_each_restore_and_with_the_age_of_the_backup() {
     for min_token in [0, MIN_TOKEN, (1 << 53) - (1 << 48) - 1] {
         let (old, backup) = original(min_token).await;

@@ -40,6 +40,7 @@ async fn read(node: &Site, session: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn no_field_vanishes_when_workers_take_turns_through_different_nodes() {
     const ROUNDS: u64 = 5;
     let sites = Sites::start(3, 3).await;

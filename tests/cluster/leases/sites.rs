@@ -9,7 +9,7 @@ use grapevine_cluster::{
 };
 use grapevine_crdt::raw::Fence;
 use grapevine_lease::Leasing;
-use grapevine_model::{Collection, EntityId, HolderRecord, kv};
+use grapevine_model::{Collection, EntityId, HolderRecord, Mutation, kv};
 use grapevine_store::WriteMode;
 use grapevine_telemetry::metrics::Exposition;
 use reqwest::RequestBuilder;
@@ -179,12 +179,13 @@ impl Site {
             .peer
             .store()
             .write_batch(WriteMode::Queued, move |batch| {
-                batch.write_under(Some(&fence), &record, |edit| {
-                    Ok((vec![HolderRecord::cell(edit.dot, edit.time)], ()))
+                let fenced = |cells: Vec<_>| (Mutation::from(cells).under(Some(fence.clone())), ());
+                batch.write(&record, |edit| {
+                    Ok(fenced(vec![HolderRecord::cell(edit.dot, edit.time)]))
                 })?;
-                batch.write_under(Some(&fence), &id, |edit| {
+                batch.write(&id, |edit| {
                     let value = kv::encode("text/plain", b"7", None);
-                    value.map(|value| (kv::put(edit.entity, value, edit.dot, edit.time), ()))
+                    value.map(|value| fenced(kv::put(edit.entity, value, edit.dot, edit.time)))
                 })
             });
         written

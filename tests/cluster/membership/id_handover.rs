@@ -77,6 +77,7 @@ fn sizes(node: &TestNode) -> (usize, usize) {
 
 /// `RESTARTS=1000` makes the test longer.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn restarts_of_hubs_and_leaves_add_nothing_to_vectors_and_counters() {
     let restarts = std::env::var("RESTARTS").map_or(12, |text| text.parse().expect("a number"));
     let site = TestCluster::new();

@@ -320,7 +320,7 @@ async fn frames_that_come_twice_late_or_out_of_order_change_nothing() {
         delta: CompactDelta {
             entities: vec![cells(writer, 2, at(2), b"second")],
             vector: CompactVector::whole(&vector(&[(writer, 2)])),
-            stamp: 1,
+            change_count: 1,
             frontier: Some(empty_frontier()),
             next: None,
         },

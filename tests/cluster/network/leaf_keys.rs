@@ -29,7 +29,7 @@ async fn the_key_decides_the_name_the_kind_and_the_ids_of_a_peer() {
     let credential = leaf_credential(&hub, "shop").await;
     let leaf = Keyring::for_leaf(credential.clone());
     let lies: [fn(&mut PeerInfo); 5] = [
-        |ours| ours.metered = false,
+        |ours| ours.is_leaf = false,
         |ours| ours.name.push('2'),
         |ours| ours.replica = replica(9),
         |ours| ours.store = uuid::Uuid::max(),
@@ -47,7 +47,7 @@ async fn the_key_decides_the_name_the_kind_and_the_ids_of_a_peer() {
     let (secret, _writer) = Keyring::new(&secrets(), &cluster_of(&hub));
     let hello = |ours| {
         Message::Hello(PeerInfo {
-            metered: true,
+            is_leaf: true,
             ..ours
         })
     };

@@ -6,6 +6,7 @@ use crate::support::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn links_that_are_cut_are_dialled_again_and_no_write_is_missing() {
     const ROUNDS: usize = 20;
     let site = TestCluster::with_kind(Kind::InMemory);

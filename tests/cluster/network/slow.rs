@@ -91,6 +91,7 @@ async fn waiting_bytes(peer: &TestNode) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() {
     let site = TestCluster::with_kind(Kind::InMemory);
     let (flow, flows) = watch::channel(true);

@@ -261,6 +261,7 @@ async fn wait_counts_the_further_replicas_that_have_all_writes_of_the_connection
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn with_a_layout_only_the_replicas_of_the_partition_count() {
     let site = TestCluster::new();
     let hasty = TestNode::start(config(&site, "hasty", &[], 1_000)).await;

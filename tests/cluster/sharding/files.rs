@@ -77,6 +77,7 @@ async fn an_import_names_the_partitions_of_a_bundle_that_the_node_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
     let site = TestCluster::new();
     let mut gateway = two_shards(&site).await;
@@ -155,6 +156,7 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn every_topic_is_trimmed_by_a_node_that_has_it() {
     let site = TestCluster::new();
     let gateway = site.start("gateway", &[]).secret().sharded(3, 1).await;

@@ -53,6 +53,7 @@ async fn assert_converges(mirror: &mut Mirror, protocol: Protocol, api: &Api) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_mirror_continues_on_any_node_across_rebalances_and_misses_nothing() {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
     let cluster = Cluster::without_layout(3, |config| config.token_wait_ms = 10_000).await;
@@ -79,6 +80,7 @@ async fn a_mirror_continues_on_any_node_across_rebalances_and_misses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn pages_are_full_and_have_each_entity_once() {
     let cluster = Cluster::start(3, 2).await;
     let gateway = cluster.api(&cluster.gateway);
@@ -109,6 +111,7 @@ async fn pages_are_full_and_have_each_entity_once() {
 
 /// Invariant 23.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_coordinator_drops_writes_of_a_failed_replica_only_with_a_new_incarnation() {
     let mut cluster = Cluster::start(2, 2).await;
     let gateway = cluster.api(&cluster.gateway);
@@ -141,6 +144,7 @@ async fn a_coordinator_drops_writes_of_a_failed_replica_only_with_a_new_incarnat
 
 /// Invariant 24.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_position_waits_for_the_replica_that_has_its_writes() {
     let mut cluster = Cluster::start(2, 2).await;
     let gateway = cluster.api(&cluster.gateway);
@@ -255,6 +259,7 @@ async fn deletions_are_collected_and_a_position_before_them_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_node_is_ready_and_serves_changes_only_when_every_partition_has_a_replica() {
     let mut cluster = Cluster::start(2, 1).await;
     cluster.stop(0).await;

@@ -85,7 +85,7 @@ async fn a_rebalance_names_a_member_that_only_a_relay_reaches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_metered_node_that_joins_a_sharded_cluster_is_not_ready_and_says_why() {
+async fn a_leaf_that_joins_a_sharded_cluster_is_not_ready_and_says_why() {
     let site = TestCluster::new();
     let home = site.start("home", &[]).await;
     let body = RebalanceBody {

@@ -132,6 +132,7 @@ async fn fill(node: &TestNode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn every_list_has_the_items_of_a_node_without_a_layout_in_the_same_order() {
     let cluster = Cluster::start(2).await;
     let alone = start_with_redis(&cluster.site, "alone").await;

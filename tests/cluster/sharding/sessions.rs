@@ -21,6 +21,7 @@ const KEY: &str = "/v1/kv/k";
 const MAP: &str = "/v1/maps/state";
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_session_that_moves_between_nodes_reads_its_writes_and_its_token_stays_short() {
     let cluster = Cluster::start(3, 2).await;
     let apis = cluster.apis();
@@ -40,6 +41,7 @@ async fn a_session_that_moves_between_nodes_reads_its_writes_and_its_token_stays
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_replica_without_the_writes_of_a_session_refuses_it_and_keeps_their_order() {
     let mut cluster = Cluster::start(2, 2).await;
     let gateway = cluster.api(&cluster.gateway);
@@ -70,6 +72,7 @@ async fn a_replica_without_the_writes_of_a_session_refuses_it_and_keeps_their_or
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_client_without_a_session_reads_its_writes_while_the_primary_returns() {
     let mut cluster = Cluster::start(2, 2).await;
     let gateway = cluster.api(&cluster.gateway);
@@ -139,6 +142,7 @@ async fn patch(api: &Api, fence: u64, fields: &Value) -> Response {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn no_field_vanishes_when_holders_take_turns_through_different_nodes() {
     const ROUNDS: u64 = 3;
     let cluster = with_voter(3).await;
@@ -175,6 +179,7 @@ async fn no_field_vanishes_when_holders_take_turns_through_different_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_session_of_a_new_holder_covers_writes_that_its_node_has_not_forwarded() {
     let mut cluster = with_voter(2).await;
     let gateway = cluster.api(&cluster.gateway);

@@ -30,6 +30,7 @@ async fn post(api: &Api, number: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn listeners_get_every_change_across_the_first_layout_and_a_rebalance() {
     let cluster = Cluster::without_layout(2, |_| {}).await;
     let gateway = cluster.api(&cluster.gateway);
@@ -59,6 +60,7 @@ async fn listeners_get_every_change_across_the_first_layout_and_a_rebalance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_topic_stream_continues_after_the_failure_of_a_replica_and_on_another_node() {
     let mut cluster = Cluster::start(2, 2).await;
     let gateway = cluster.api(&cluster.gateway);

@@ -240,6 +240,7 @@ macro_rules! histories {
             }
 
             #[test]
+            #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
             fn an_eviction_changes_no_result() {
                 check_evictions($data_type, &requests($data_type));
             }
@@ -288,6 +289,7 @@ fn retrying_step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
+    #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
     fn a_repeated_count_counts_once_between_resets_and_deletions(mut steps in vec(retrying_step(), 0..80)) {
         // The clients go on to new requests, in both directions.
         for (step, index) in steps.iter_mut().zip(0_i64..) {
@@ -302,6 +304,7 @@ proptest! {
 
 /// The absent node counts once in the first window, and never learns the deadline of that window.
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_rate_limiter_does_not_grow_while_a_member_is_away_and_is_collected_in_the_end() {
     for (data_type, name) in [(DataType::KeyValue, ""), (DataType::Map, P)] {
         let mut cluster = Cluster::new(data_type, 3);

@@ -58,6 +58,7 @@ fn all_short_histories_of_two_nodes_match_the_model() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn an_eviction_changes_no_result() {
     check_evictions(DataType::Map, &few_requests());
 }
@@ -74,6 +75,7 @@ fn an_offline_patch_that_creates_the_map_keeps_the_counts_of_other_fields() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn each_edit_of_a_client_that_has_read_a_conflict_matches_the_model() {
     let concurrent = [
         PutRecord(RECORDS[1]),
@@ -100,6 +102,7 @@ fn each_edit_of_a_client_that_has_read_a_conflict_matches_the_model() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_put_removes_the_hidden_values_of_a_record_that_was_created_twice() {
     for first in PATCHES {
         for second in PATCHES {

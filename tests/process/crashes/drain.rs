@@ -169,6 +169,7 @@ async fn count_until(client: Client, nodes: [String; 2], end: Arc<AtomicBool>) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_client_that_fails_over_gets_a_response_to_every_post_during_a_rolling_restart() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["ann", "bob"]).await;

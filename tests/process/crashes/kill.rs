@@ -125,6 +125,7 @@ async fn kill_nine_during_writes_loses_no_acknowledged_write_and_affects_no_othe
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_node_that_was_away_catches_up_with_every_write_it_missed() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;

@@ -185,6 +185,7 @@ async fn join(directory: &Path, name: String, seed: String) -> NodeProcess {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn clients_go_on_without_a_gap_while_nodes_restart_leave_and_join() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &NAMES).await;

@@ -33,6 +33,7 @@ async fn write_batches(node: &NodeProcess) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_session_goes_on_after_its_node_was_killed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = joined(directory.path(), &["ann", "bob", "cat"]).await;
@@ -60,6 +61,7 @@ async fn a_session_goes_on_after_its_node_was_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_position_is_gone_only_when_no_member_can_have_its_writes() {
     for is_forgotten in [false, true] {
         let directory = tempfile::tempdir().expect("a temporary directory");

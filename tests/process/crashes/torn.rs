@@ -22,6 +22,7 @@ const VALUE_BYTES: usize = 32 * 1024;
 const CUTS: [usize; 3] = [500_000, 200_000, 1_000_000];
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_transfer_that_is_cut_off_is_completed_and_nothing_is_missing() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let full = NodeProcess::start(Start::new("full", directory.path(), &[]));

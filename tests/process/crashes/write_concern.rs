@@ -141,11 +141,13 @@ async fn lose_a_disk_under_load(replication_factor: Option<&str>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn writes_with_two_confirmations_survive_the_loss_of_a_disk() {
     lose_a_disk_under_load(None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn with_a_layout_writes_with_two_confirmations_survive_the_loss_of_a_disk() {
     lose_a_disk_under_load(Some("2")).await;
 }

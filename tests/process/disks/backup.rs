@@ -122,6 +122,7 @@ async fn shows_the_result(node: &NodeClient, ids: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_restored_node_catches_up_without_lost_repeated_or_revived_data() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["ann", "bob", "cyd"]).await;

@@ -95,6 +95,7 @@ async fn damaged_values_are_fetched_again_while_other_nodes_change_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn an_older_copy_on_a_peer_does_not_pass_for_the_damaged_value() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = joined(directory.path(), &["ann", "bob", "cat"]).await;
@@ -139,6 +140,7 @@ async fn an_older_copy_on_a_peer_does_not_pass_for_the_damaged_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn without_a_copy_exports_name_the_damage_and_the_operator_can_go_on() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| text(&directory.path().join(name)).to_owned();
@@ -186,6 +188,7 @@ async fn without_a_copy_exports_name_the_damage_and_the_operator_can_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn hub_and_leaf_name_salvage_if_only_the_leaf_had_the_damaged_value() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let hub = NodeProcess::start(Start::new("hub", directory.path(), &[]));

@@ -166,14 +166,15 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
     assert_eq!(status, StatusCode::NO_CONTENT, "{problem:?}");
 }
 
-/// A small file system of its own, if this machine allows it.
+/// A small file system of its own. Only root on Linux can mount one.
 pub(crate) struct SmallDisk(pub(crate) PathBuf);
 
 impl SmallDisk {
-    pub(crate) fn mount(at: &Path, mebibytes: usize) -> Option<Self> {
-        if cfg!(not(target_os = "linux")) {
-            return None;
-        }
+    pub(crate) fn mount(at: &Path, mebibytes: usize) -> Self {
+        Self::try_mount(at, mebibytes).expect("this test runs as root, and may mount a tmpfs")
+    }
+
+    pub(crate) fn try_mount(at: &Path, mebibytes: usize) -> Option<Self> {
         fs::create_dir_all(at).expect("the directory can be made");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "tmpfs"])
@@ -205,12 +206,10 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test]
+#[cfg_attr(not(root_tests), ignore = "mounts a tmpfs: run .ci/run as root")]
 async fn writes_work_again_without_a_restart_when_a_full_disk_has_space() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), 40) else {
-        eprintln!("SKIPPED: this machine allows no mounts");
-        return;
-    };
+    let disk = SmallDisk::mount(&directory.path().join("disk"), 40);
     let ballast = disk.0.join("ballast");
     fs::write(&ballast, vec![1; 16 * 1024 * 1024]).expect("the file system has space for the file");
     let start = Start {
@@ -250,12 +249,10 @@ async fn delete(node: &NodeClient, keys: &[String]) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(root_tests), ignore = "mounts a tmpfs: run .ci/run as root")]
 async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), 96) else {
-        eprintln!("SKIPPED: this machine allows no mounts");
-        return;
-    };
+    let disk = SmallDisk::mount(&directory.path().join("disk"), 96);
     let start = Start {
         data: disk.0.join("data"),
         ..Start::new("one", directory.path(), &[])
@@ -292,12 +289,10 @@ async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(root_tests), ignore = "mounts a tmpfs: run .ci/run as root")]
 async fn a_full_disk_accepts_more_deletions_than_its_log_has_space_for() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), 80) else {
-        eprintln!("SKIPPED: this machine allows no mounts");
-        return;
-    };
+    let disk = SmallDisk::mount(&directory.path().join("disk"), 80);
     let node = NodeProcess::start(Start {
         data: disk.0.join("data"),
         ..Start::new("one", directory.path(), &[])

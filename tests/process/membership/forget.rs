@@ -64,6 +64,7 @@ async fn assert_merged(node: &NodeProcess) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_removed_member_that_returns_merges_as_if_it_had_stayed() {
     for (is_removed, by_bundles) in [(false, false), (true, false), (true, true)] {
         let directory = tempfile::tempdir().expect("a temporary directory");

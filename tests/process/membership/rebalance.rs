@@ -63,6 +63,7 @@ async fn sharded(directory: &Path, names: &[&str], copies: &str) -> Vec<NodeProc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_node_leaves_with_its_partitions_handed_over_unless_too_few_would_stay() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = sharded(directory.path(), &["ann", "bob", "cyd"], "2").await;
@@ -100,6 +101,7 @@ async fn a_node_leaves_with_its_partitions_handed_over_unless_too_few_would_stay
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn lost_partitions_begin_empty_only_after_the_operator_has_confirmed_the_loss() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = sharded(directory.path(), &["ann", "bob"], "1").await;
@@ -124,6 +126,7 @@ async fn lost_partitions_begin_empty_only_after_the_operator_has_confirmed_the_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_backups_that_the_layout_names_restore_a_cluster() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let names = ["ann", "bob", "cyd"];
@@ -156,12 +159,10 @@ async fn the_backups_that_the_layout_names_restore_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(root_tests), ignore = "mounts a tmpfs: run .ci/run as root")]
 async fn a_layout_that_needs_more_disk_space_than_a_member_has_is_refused() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let Some(disk) = SmallDisk::mount(&directory.path().join("bob"), 16) else {
-        eprintln!("SKIPPED: this machine allows no mounts");
-        return;
-    };
+    let disk = SmallDisk::mount(&directory.path().join("bob"), 16);
     let ann = sharded(directory.path(), &["ann"], "1").await.remove(0);
     let client = NodeClient::new(ann.url());
     for key in 0..6 {
@@ -218,6 +219,7 @@ async fn joined_with_own_writes(directory: &Path, had_seeds: bool) -> ([NodeProc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_new_node_is_no_replica_of_the_partitions_that_it_has_written_to() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let ([ann, _new], _) = joined_with_own_writes(directory.path(), true).await;
@@ -238,6 +240,7 @@ async fn a_new_node_is_no_replica_of_the_partitions_that_it_has_written_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_node_that_has_run_alone_hands_its_writes_to_the_owners_when_they_return() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let ([ann, new], bob) = joined_with_own_writes(directory.path(), false).await;

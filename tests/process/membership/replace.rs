@@ -54,6 +54,7 @@ async fn status_with(node: &NodeClient, blocked_by: &[&str], members: &[&str]) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_node_with_an_empty_directory_replaces_its_lost_predecessor() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (_ann, ann, gone) = left_behind(directory.path()).await;
@@ -74,6 +75,7 @@ async fn a_node_with_an_empty_directory_replaces_its_lost_predecessor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_lost_node_can_be_removed_by_its_name_although_another_node_has_the_name() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (ann_runs, ann, gone) = left_behind(directory.path()).await;
@@ -93,7 +95,7 @@ async fn a_lost_node_can_be_removed_by_its_name_although_another_node_has_the_na
     let forgotten = run(grapevine().args(["cluster", "forget", "bob", "--node", &ann_runs.url()]));
     assert!(forgotten.status.success(), "{forgotten:?}");
     let stdout = String::from_utf8_lossy(&forgotten.stdout).into_owned();
-    assert!(stdout.starts_with("removed bob ("), "{stdout}");
+    assert!(stdout.starts_with("forgot bob ("), "{stdout}");
     status_with(&ann, &[], &["ann", "bob"]).await;
     let again = run(grapevine().args(["cluster", "forget", "bob", "--node", &ann_runs.url()]));
     assert!(!again.status.success(), "a live node cannot be removed");

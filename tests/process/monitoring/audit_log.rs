@@ -1,6 +1,8 @@
 //! The log and the audit log: no log, answer or error contains a secret, and the audit log shows
 //! who changed what.
 
+mod reads;
+
 use std::{fs, path::Path};
 
 use grapevine_secret::Secret;

@@ -116,6 +116,7 @@ fn three_nodes(directory: &Path) -> Vec<NodeProcess> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_dashboard_the_alerts_and_the_reference_use_only_metrics_that_exist() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let nodes = three_nodes(directory.path());

@@ -43,11 +43,10 @@ pub(crate) fn http_address(node: usize) -> SocketAddr {
     SocketAddr::new(peer_address(node).ip(), HTTP_PORT)
 }
 
-/// Runs the port that the environment names, or returns at once if it names none.
+/// Runs the port that the environment names.
 pub(crate) async fn run() {
-    let (Some(directory), Ok(node)) = (env::var_os(DIRECTORY), env::var(NODE)) else {
-        return;
-    };
+    let directory = env::var_os(DIRECTORY).expect("another test has started this process");
+    let node = env::var(NODE).expect("that test names the node");
     let directory = PathBuf::from(directory);
     let node: usize = node.parse().expect("the number of a node");
     let mut tasks = JoinSet::new();

@@ -39,14 +39,8 @@ async fn unsharded_mib(parent: &Path, values_mib: usize) -> usize {
 async fn six_small_disks_keep_every_confirmed_write_while_nodes_come_and_go() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let disk_mib = setting("SHARDING_DISK_MIB").unwrap_or(DEFAULT_DISK_MIB);
-    let Some(isolation) = Isolation::find() else {
-        eprintln!("SKIPPED: this machine allows no network namespaces (unshare, nsenter, ip)");
-        return;
-    };
-    let Some(mut fleet) = Fleet::new(isolation, directory.path(), disk_mib).await else {
-        eprintln!("SKIPPED: this machine allows no mounts");
-        return;
-    };
+    let isolation = Isolation::find();
+    let mut fleet = Fleet::new(isolation, directory.path(), disk_mib).await;
     let began = Instant::now();
     let step = |what: &str| println!("{:>4} s: {what}", began.elapsed().as_secs());
     let unsharded_mib = unsharded_mib(directory.path(), disk_mib).await;

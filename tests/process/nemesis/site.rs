@@ -47,15 +47,16 @@ pub(crate) struct Port {
 }
 
 impl Isolation {
-    /// Returns the way that this machine allows, if any.
-    pub(crate) fn find() -> Option<Self> {
-        [Self::Network, Self::User].into_iter().find(|isolation| {
+    /// Returns the way that this machine allows.
+    pub(crate) fn find() -> Self {
+        let allowed = [Self::Network, Self::User].into_iter().find(|isolation| {
             let mut command = Command::new("unshare");
             command.args(isolation.unshare());
             command.args(["sh", "-c", "ip link set lo up && command -v nsenter"]);
             command.stdout(Stdio::null()).stderr(Stdio::null());
             command.status().is_ok_and(|status| status.success())
-        })
+        });
+        allowed.expect("this machine allows network namespaces (unshare, nsenter, ip)")
     }
 
     fn unshare(self) -> &'static [&'static str] {

@@ -53,6 +53,7 @@ const PATHS: [&str; 4] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn nodes_without_a_network_agree_through_bundles() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let home = NodeProcess::start(Start::new("home", directory.path(), &[]));
@@ -125,6 +126,7 @@ async fn nodes_without_a_network_agree_through_bundles() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_damaged_bundle_is_refused_by_the_command_and_by_the_node() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let home = NodeProcess::start(Start::new("home", directory.path(), &[]));

@@ -7,6 +7,7 @@ use crate::support::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn an_increment_that_is_retried_through_another_node_counts_once() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes = joined(directory.path(), &["ann", "bob", "cat"]).await;

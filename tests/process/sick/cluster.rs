@@ -47,7 +47,7 @@ impl Fault {
 /// The nodes `n0`, `n1` and so on. `n0` gets the commands.
 pub(super) struct Cluster {
     pub(super) nodes: BTreeMap<usize, NodeProcess>,
-    /// `None` if this machine allows no mounts.
+    /// `None` without the right to mount. Only [`Fault::Full`] needs it.
     small_disk: Option<SmallDisk>,
     directory: TempDir,
 }
@@ -62,7 +62,7 @@ impl Cluster {
         assert!(status.is_ok_and(|status| status.success()));
         let mut cluster = Self {
             nodes: BTreeMap::new(),
-            small_disk: SmallDisk::mount(
+            small_disk: SmallDisk::try_mount(
                 &directory.path().join(format!("n{SICK}")),
                 SMALL_DISK_MIB,
             ),
@@ -129,21 +129,20 @@ impl Cluster {
         }
     }
 
-    /// Begins a fault, and returns the file whose removal ends it; `None` if this machine cannot.
-    pub(super) fn begin(&self, fault: Fault) -> Option<PathBuf> {
+    /// Begins a fault, and returns the file whose removal ends it.
+    pub(super) fn begin(&self, fault: Fault) -> PathBuf {
         let data = self.nodes[&SICK].data();
         let path = match fault {
             Fault::Fails => data.with_extension("fails"),
             Fault::Hangs => data.with_extension("hangs"),
             Fault::Full => {
-                if self.small_disk.is_none() {
-                    eprintln!("SKIPPED: a full disk, because this machine allows no mounts");
-                }
-                return Some(self.small_disk.as_ref()?.fill(&self.nodes[&SICK]));
+                let disk = self.small_disk.as_ref();
+                let disk = disk.expect("this test runs as root, and may mount a tmpfs");
+                return disk.fill(&self.nodes[&SICK]);
             }
         };
         File::create(&path).expect("the file can be made");
-        Some(path)
+        path
     }
 
     pub(super) fn client(&self, number: usize) -> NodeClient {

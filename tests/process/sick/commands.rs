@@ -1,7 +1,5 @@
 //! Commands and writes say what they will cost, and why they fail.
 
-use std::process::Command;
-
 use serde_json::json;
 
 use super::cluster::Cluster;
@@ -14,30 +12,26 @@ use crate::support::{
 const PATIENT: &str = "--write-concern all --write-concern-timeout-ms 60000";
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "needs the program `script`: use .ci/run")]
 async fn commands_that_cannot_be_undone_ask_on_a_terminal_and_fewer_copies_need_yes() {
     let cluster = Cluster::unsharded(&["--zone a", "--zone a", ""]).await;
-    let has_script = Command::new("script").arg("--version").output();
-    if has_script.is_ok_and(|output| output.status.success()) {
-        for command in [
-            "rebalance --replication-factor 3",
-            "forget n2",
-            "voters set n0 --anew",
-        ] {
-            let command = format!(
-                "grapevine cluster {command} --node {}",
-                cluster.nodes[&0].url()
-            );
-            let output = run(&mut shell(&format!(
-                "echo no | script -qec '{command}' /dev/null"
-            )));
-            let screen = String::from_utf8_lossy(&output.stdout);
-            assert!(
-                screen.contains("Type yes") && screen.contains("nothing has changed"),
-                "{output:?}"
-            );
-        }
-    } else {
-        eprintln!("SKIPPED: the questions, because `script` is missing");
+    for command in [
+        "rebalance --replication-factor 3",
+        "forget n2",
+        "voters set n0 --anew",
+    ] {
+        let command = format!(
+            "grapevine cluster {command} --node {}",
+            cluster.nodes[&0].url()
+        );
+        let output = run(&mut shell(&format!(
+            "echo no | script -qec '{command}' /dev/null"
+        )));
+        let screen = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            screen.contains("Type yes") && screen.contains("nothing has changed"),
+            "{output:?}"
+        );
     }
     let plan = cluster.run("cluster rebalance --replication-factor 3");
     assert!(plan.contains("warning: n2 has no zone"), "{plan}");
@@ -101,6 +95,7 @@ async fn a_write_does_not_wait_for_replicas_that_are_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_put_of_a_contact_waits_as_a_hint_and_removes_no_field() {
     let mut cluster = Cluster::start(&["--weight 0", ""], 1).await;
     let paths =

@@ -38,6 +38,7 @@ fn moves(plan: &Value) -> [u64; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn two_nodes_with_empty_disks_are_ready_only_when_they_have_the_partitions_of_their_names() {
     let mut cluster = Cluster::start(&[""; 3], 3).await;
     cluster.wipe(&[0, 1], NodeProcess::kill_nine);
@@ -52,6 +53,7 @@ async fn two_nodes_with_empty_disks_are_ready_only_when_they_have_the_partitions
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_replacement_without_seeds_is_not_ready_before_the_others_have_found_it() {
     let mut cluster = Cluster::start(&[""; 2], 2).await;
     let start = cluster.kill(0).await;
@@ -63,6 +65,7 @@ async fn a_replacement_without_seeds_is_not_ready_before_the_others_have_found_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_replacement_never_begins_a_partition_empty_unless_that_loss_is_accepted() {
     let mut cluster = Cluster::start(&[""; 2], 1).await;
     // The first acceptance does not cover the second loss.
@@ -85,6 +88,7 @@ async fn a_replacement_never_begins_a_partition_empty_unless_that_loss_is_accept
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_repair_moves_only_the_lost_copies_while_another_member_is_down() {
     let mut cluster = Cluster::start(&[""; 5], 3).await;
     let lost = owned(&cluster, "n4");
@@ -108,6 +112,7 @@ async fn a_repair_moves_only_the_lost_copies_while_another_member_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_second_leave_is_refused_and_a_stopped_node_without_partitions_blocks_nothing() {
     let mut cluster = Cluster::start(&["", "", "", "", "--weight 0"], 2).await;
     cluster.kill(4).await;
@@ -126,11 +131,10 @@ async fn a_second_leave_is_refused_and_a_stopped_node_without_partitions_blocks_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(root_tests), ignore = "mounts a tmpfs: run .ci/run as root")]
 async fn a_new_node_relieves_one_whose_disk_is_full() {
     let mut cluster = Cluster::start(&[""; 3], 2).await;
-    if cluster.begin(Fault::Full).is_none() {
-        return;
-    }
+    cluster.begin(Fault::Full);
     cluster.until_condition(SICK, "disk_full").await;
     cluster.fill("longer than the first", "1").await;
     cluster.add(3, "");

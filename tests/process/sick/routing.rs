@@ -41,12 +41,11 @@ async fn assert_named(cluster: &Cluster, condition: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(root_tests), ignore = "mounts a tmpfs: run .ci/run as root")]
 async fn an_idle_cluster_notices_a_sick_disk_and_uses_the_other_replicas_until_it_has_caught_up() {
     let cluster = Cluster::start(&["--weight 0", "", "", "", "--weight 0"], 3).await;
     for fault in [Fault::Fails, Fault::Hangs, Fault::Full] {
-        let Some(cause) = cluster.begin(fault) else {
-            continue;
-        };
+        let cause = cluster.begin(fault);
         let condition = fault.condition();
         cluster.until_condition(SICK, condition).await;
         // A full disk still takes values that are not longer than the stored ones.
@@ -75,9 +74,10 @@ async fn a_node_whose_commit_failed_still_lists_itself_as_alive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_node_whose_disk_has_recovered_waits_ten_seconds_for_the_peer_with_its_missing_writes() {
     let mut cluster = Cluster::unsharded(&[""; 2]).await;
-    let cause = cluster.begin(Fault::Fails).expect("it needs no mount");
+    let cause = cluster.begin(Fault::Fails);
     let began = Instant::now();
     cluster.write("PUT", "/v1/kv/k", "1", &json!(1)).await;
     cluster.until_condition(SICK, "disk_failed").await;
@@ -88,7 +88,7 @@ async fn a_node_whose_disk_has_recovered_waits_ten_seconds_for_the_peer_with_its
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes: see .ci/nightly sharding"]
+#[ignore = "takes minutes, and mounts a tmpfs: see .ci/nightly sharding"]
 async fn requests_succeed_five_seconds_after_each_fault_of_a_disk_and_count_once() {
     let cluster = Cluster::start(&[""; 5], 3).await;
     for fault in [Fault::Fails, Fault::Hangs, Fault::Full] {
@@ -99,10 +99,7 @@ async fn requests_succeed_five_seconds_after_each_fault_of_a_disk_and_count_once
         let noticed = Instant::now() + NOTICED_WITHIN;
         // A request to the hanging disk would reach its timeout meanwhile.
         loads[0].until_rounds(600, noticed).await;
-        cause
-            .map(fs::remove_file)
-            .transpose()
-            .expect("the fault ends");
+        fs::remove_file(cause).expect("the fault ends");
         cluster.until_all_ready().await;
         let mut rounds = Vec::new();
         for load in loads {
@@ -114,6 +111,7 @@ async fn requests_succeed_five_seconds_after_each_fault_of_a_disk_and_count_once
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_planned_stop_fails_no_request_and_the_restarted_node_serves_no_old_value() {
     let mut flags = BEHIND_GATEWAY;
     flags[2] = "--drain-notice-ms 500";
@@ -134,11 +132,10 @@ async fn a_planned_stop_fails_no_request_and_the_restarted_node_serves_no_old_va
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(root_tests), ignore = "mounts a tmpfs: run .ci/run as root")]
 async fn a_node_with_a_full_disk_does_not_download_the_same_data_again() {
     let cluster = Cluster::unsharded(&[""; 2]).await;
-    let Some(ballast) = cluster.begin(Fault::Full) else {
-        return;
-    };
+    let ballast = cluster.begin(Fault::Full);
     let value: String = rand::rng()
         .sample_iter(Alphanumeric)
         .take(500)

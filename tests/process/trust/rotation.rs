@@ -64,6 +64,7 @@ fn set_mode(operator: &Operator, file: &str, mode: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_rotation_waits_for_a_crashed_hub_and_the_old_secret_then_only_opens_backups() {
     let operator = Operator::new(&["old"]);
     let old = operator.fingerprint("old");

@@ -26,6 +26,7 @@ fn exported(operator: &Operator, name: &str, secrets: &[&str]) -> NodeProcess {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_foreign_or_unsealed_file_is_refused_and_a_flag_takes_only_its_data() {
     let operator = Operator::new(&["ours", "theirs"]);
     let home = exported(&operator, "home", &["ours"]);

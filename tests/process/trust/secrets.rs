@@ -124,6 +124,7 @@ async fn until_there(node: &NodeClient, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn changing_the_secrets_of_one_node_after_another_loses_no_write_and_no_member() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let directory = directory.path();

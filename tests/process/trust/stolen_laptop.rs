@@ -77,6 +77,7 @@ async fn change_secret(operator: &Operator, nodes: [&NodeProcess; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
     let operator = Operator::new(&["old", "new"]);
     stdout_of(&operator.run("token bootstrap --data home --out admin.token"));

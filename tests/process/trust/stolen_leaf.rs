@@ -178,6 +178,7 @@ fn read_all(path: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_stolen_leaf_is_no_admin_and_one_command_locks_it_out() {
     let office = Office::start().await;
     let Office { operator, hub } = &office;

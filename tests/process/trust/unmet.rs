@@ -67,6 +67,7 @@ async fn assert_claims_nothing(operator: &Operator, node: &NodeProcess) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_new_node_claims_nothing_until_its_seed_responds() {
     let operator = Operator::new(SECRET);
     let home = operator.start("home", SECRET, &[]);

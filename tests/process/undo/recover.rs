@@ -17,6 +17,7 @@ fn totals(node: &str, file: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_recovery_reaches_all_nodes_and_a_second_one_on_another_node_changes_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes = joined(directory.path(), &["ann", "bob"]).await;

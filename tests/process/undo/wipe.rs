@@ -85,6 +85,7 @@ async fn address_book(node: &NodeProcess, contacts: usize) -> (String, Vec<Strin
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_wiped_address_book_is_restored_with_one_command_on_a_node_that_never_had_it() {
     let contacts =
         env::var("WIPE_CONTACTS").map_or(CONTACTS, |text| text.parse().expect("a number"));

@@ -63,6 +63,8 @@ pub(crate) enum Change {
     Horizon(Arc<Horizon>),
     Layout(Arc<Layout>),
     Scope(Arc<ScopePrefixes>),
+    /// Adds a write prefix to the scope of a leaf.
+    WritePrefix(Arc<str>),
     /// Removes a checkpoint or a horizon.
     Forget,
     Value(ValueChange),
@@ -210,6 +212,7 @@ impl Change {
             | Self::Horizon(_)
             | Self::Layout(_)
             | Self::Scope(_)
+            | Self::WritePrefix(_)
             | Self::PlainPut(_)
             | Self::Forget
             | Self::Value(_)
@@ -250,6 +253,7 @@ impl Change {
             Self::Horizon(raised) => vec![raised.put(edit.dot, edit.time)],
             Self::Layout(layout) => vec![layout.to_cell(edit.dot, edit.time)],
             Self::Scope(prefixes) => LeafScope::put(edit.entity, prefixes, edit.dot, edit.time),
+            Self::WritePrefix(prefix) => vec![LeafScope::add(prefix, edit.dot, edit.time)],
             Self::Forget => remove_checkpoint(edit.entity, edit.dot, edit.time),
             Self::Value(change) => change.decide(edit),
             Self::Under(token, change) => change.decide_under(*token, edit),
@@ -294,6 +298,7 @@ impl Change {
             | Self::Horizon(_)
             | Self::Layout(_)
             | Self::Scope(_)
+            | Self::WritePrefix(_)
             | Self::PlainPut(_)
             | Self::Forget
             | Self::Value(_)

@@ -147,7 +147,7 @@ impl IncomingEdit {
             forgotten,
             dot: edit.dot,
             time: edit.time,
-            cells,
+            cells: cells.into_cells(),
             fate,
         }
     }

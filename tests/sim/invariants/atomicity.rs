@@ -2,7 +2,7 @@
 //! the digest and the count of unclaimed cells follow from them.
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{Claim, PartitionId, Transition};
+use grapevine_model::{Claim, LeafScope, PartitionId, RejoinKind, Transition};
 use grapevine_store::WalEntry;
 
 use super::{Observation, to_check};
@@ -61,9 +61,12 @@ fn claim(
             | Claim::Transition(Transition::Complete {
                 vector: claimed, ..
             }) => vector.join(claimed),
-            Claim::Rejoin(rejoin) => match rejoin.reset {
-                None => vector.join(&rejoin.vector),
-                Some(leaf) => {
+            Claim::Rejoin(rejoin) => match rejoin.kind {
+                RejoinKind::Merge => vector.join(&rejoin.vector),
+                RejoinKind::ResetPage(..) => {
+                    vector.advance(LeafScope::MARK, after.get(LeafScope::MARK));
+                }
+                RejoinKind::Reset(leaf) | RejoinKind::ResetEnd(leaf) => {
                     let is_own = |replica| leaf.may_be_ahead(partition, replica);
                     vector = vector
                         .iter()

@@ -84,6 +84,7 @@ fn exact(
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_check_finds_a_page_without_unclaimed_cells() {
     super::fault_test::assert_finds(
         super::Invariant::ExactDelta,

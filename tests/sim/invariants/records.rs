@@ -24,12 +24,16 @@ fn check_counter(world: &World, node: usize, counter: &EntityId) -> Result<(), S
         .entities
         .iter();
     for (id, writes) in written.filter(|(id, _)| id.collection() == Collection::IdempotencyKeys) {
-        for (dot, cells) in writes {
+        // A leaf with a scope stores a lost record again, under another dot.
+        let stored = || IdempotencyRecord::requests(&world.entity(node, id)).concat();
+        for cells in writes.values() {
             let record = cells[0].cell.bytes().and_then(IdempotencyRecord::decode);
             if let Some(count) = record.and_then(|record| record.count)
                 && count.counter == counter.key()
                 && view.has_count(count.acceptance.dot)
-                && !world.entity(node, id).has_dot(*dot)
+                && !stored()
+                    .iter()
+                    .any(|record| record.acceptance() == Some(count.acceptance))
                 && !world.may_lack_record(node, id)
             {
                 return Err(format!("node {node} has {count:?} without its record"));

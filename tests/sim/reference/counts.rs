@@ -188,6 +188,7 @@ fn a_reset_subtracts_what_it_had_seen_and_a_request_counts_once() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_check_finds_a_retry_that_counts_again_and_a_reset_that_subtracts_too_much() {
     use crate::{random::assert_found_at_the_end, world::fault::Fault};
 

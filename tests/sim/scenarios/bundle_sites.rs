@@ -197,6 +197,7 @@ fn deltas_repair(writers: &[usize], fault: Option<Fault>) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_usual_exchanges_repair_a_contact_that_only_one_site_has_revived() {
     for writers in [&[][..], &[0], &[2], &[0, 2]] {
         assert!(deltas_repair(writers, None), "{writers:?}");
@@ -204,6 +205,7 @@ fn the_usual_exchanges_repair_a_contact_that_only_one_site_has_revived() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_check_finds_sites_that_differ_for_ever() {
     assert!(!deltas_repair(&[], Some(Fault::IgnoresBundleDigests)));
     assert!(!deltas_repair(&[0, 2], Some(Fault::SendsDeltasAfterReturn)));

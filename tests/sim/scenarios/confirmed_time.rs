@@ -91,6 +91,7 @@ fn retains_exactly(kinds: &str, seed: u64, fault: Option<Fault>) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn no_clock_deletes_fresh_data_and_a_lone_node_still_cleans_up() {
     for kinds in ["hhl", "hll"] {
         for seed in 0..3 {
@@ -100,6 +101,7 @@ fn no_clock_deletes_fresh_data_and_a_lone_node_still_cleans_up() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_check_finds_each_wrong_way_to_measure_age() {
     for fault in [
         Fault::AgesByWallClock,

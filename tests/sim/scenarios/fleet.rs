@@ -37,7 +37,7 @@ fn replica(node: u64) -> ReplicaId {
 
 fn engine(node: u64) -> Engine {
     Engine::new(EngineConfig {
-        metered: node != HUB,
+        is_leaf: node != HUB,
         ..EngineConfig::default()
     })
 }
@@ -125,7 +125,7 @@ impl Fleet {
     fn peer_up(&self, node: u64) -> Event {
         Event::PeerUp(PeerInfo {
             replica: replica(node),
-            metered: node != HUB,
+            is_leaf: node != HUB,
             ..self.hello.clone()
         })
     }
@@ -221,6 +221,7 @@ fn assert_flat(leaves: u64) {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_reports_of_a_leaf_cost_the_same_among_5_and_25_leaves() {
     assert_flat(25);
 }

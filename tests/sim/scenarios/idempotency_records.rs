@@ -236,6 +236,7 @@ fn all_records_are_sent_while_an_evicted_store_may_have_a_duplicate() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn sums_are_exact_after_absences_with_failovers_bundles_evictions_and_promotions() {
     assert_seeds_pass(run, "sums_are_exact");
 }

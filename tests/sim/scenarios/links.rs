@@ -68,6 +68,7 @@ fn a_page_that_takes_minutes_arrives_once() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_catch_up_of_all_partitions_keeps_a_slow_link_busy() {
     let key = |number| EntityId::new(Collection::Kv, format!("{number:0>400}"));
     let ids: Vec<_> = (0..1_000)

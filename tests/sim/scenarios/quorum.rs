@@ -23,7 +23,7 @@ impl World {
     /// Returns the introduction of a node, as the votes of other nodes see it.
     pub(crate) fn vote_info(&self, number: usize) -> PeerInfo {
         let mut info = self.hello(number);
-        info.metered &= self.fault != Some(Fault::CountsLeaves);
+        info.is_leaf &= self.fault != Some(Fault::CountsLeaves);
         info.ephemeral &= self.fault != Some(Fault::IgnoresEphemeral);
         info
     }

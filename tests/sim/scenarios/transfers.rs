@@ -249,8 +249,8 @@ fn a_pull_is_claimed_only_if_all_pages_have_the_same_contents() {
 }
 
 #[test]
-fn without_stamps_the_same_schedule_loses_a_cell() {
-    let world = overwritten_without_a_claim(Some(Fault::HidesStamps));
+fn without_change_counts_the_same_schedule_loses_a_cell() {
+    let world = overwritten_without_a_claim(Some(Fault::HidesChangeCounts));
     let violated = world.violations.first().map(|(invariant, _)| *invariant);
     assert_eq!(violated, Some(Invariant::Incorporation));
 }

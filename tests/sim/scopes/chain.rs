@@ -1,5 +1,5 @@
 //! A chain: two hubs and three shops. Each shop reads the catalogue, and writes its own prefix. The
-//! last two also write a prefix together.
+//! last two, or all three, also write a prefix together.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,7 +13,7 @@ use super::model::{HUB_AMOUNT, Model};
 use crate::{
     clients::{client::Change, values::ValueChange},
     invariants::Invariant,
-    reference::partition_contents::PartitionContents,
+    reference::{counts::Count, partition_contents::PartitionContents},
     world::{SimEvent, World, disk::Disk, fault::Fault, settings::Settings},
 };
 
@@ -36,6 +36,8 @@ pub(super) fn key(collection: Collection, prefix: &str, tag: u32, name: &str) ->
 pub(super) struct Chain {
     pub(super) world: World,
     pub(super) model: Model,
+    /// The shops that write [`SHARED`].
+    pub(super) sharing: &'static [usize],
     last_value: i32,
 }
 
@@ -60,6 +62,7 @@ impl Chain {
         let mut chain = Self {
             world,
             model: Model::default(),
+            sharing: if seed % 4 < 2 { &SHOPS[1..] } else { &SHOPS },
             last_value: 0,
         };
         for shop in SHOPS {
@@ -77,12 +80,33 @@ impl Chain {
     /// An admin changes the read prefixes of a shop.
     pub(super) fn set_read(&mut self, hub: usize, shop: usize, read: &[&str]) {
         let mut write = vec![own_prefix(shop)];
-        write.extend((shop != SHOPS[0]).then(|| SHARED.to_owned()));
+        write.extend(self.sharing.contains(&shop).then(|| SHARED.to_owned()));
         let read = read.iter().map(ToString::to_string).collect();
         let prefixes = ScopePrefixes::new(read, write).expect("valid prefixes");
         let id = LeafScope::entity_id(&format!("node-{shop}"));
         self.world
             .write_durably(hub, &id, Change::Scope(Arc::new(prefixes)));
+    }
+
+    /// An admin adds a write prefix to a shop, unless the hub has it or is not ready.
+    pub(super) fn add_prefix(&mut self, hub: usize, shop: usize, prefix: &str) {
+        let name = format!("node-{shop}");
+        let node = &self.world.nodes[hub];
+        let lacks = |scope: &Arc<LeafScope>| !scope.prefixes().write.contains(&prefix.to_owned());
+        if node.up && node.state.scope(&name).is_some_and(lacks) {
+            let change = Change::WritePrefix(prefix.into());
+            self.world
+                .write_durably(hub, &LeafScope::entity_id(&name), change);
+        }
+    }
+
+    /// Returns the write prefixes that a shop knows.
+    pub(super) fn write_prefixes(&self, shop: usize) -> Vec<String> {
+        let scope = self.world.nodes[shop].state.scope(&format!("node-{shop}"));
+        scope.map_or_else(
+            || vec![own_prefix(shop)],
+            |scope| scope.prefixes().write.clone(),
+        )
     }
 
     pub(super) fn run(&mut self, duration_ms: u64) {
@@ -137,6 +161,19 @@ impl Chain {
         let amount = if is_hub { HUB_AMOUNT } else { 1 };
         if self.write(node, id, Change::Increment(amount)) {
             self.model.count(id, is_hub);
+        }
+    }
+
+    /// Sends the request with this number, which is also its idempotency key.
+    pub(super) fn count_once(&mut self, node: usize, id: &EntityId, number: u32) {
+        let change = Change::CountOnce(number);
+        let Some(Count::Once(_, direction, by)) = change.count() else {
+            unreachable!("it has a key");
+        };
+        if self.write(node, id, change) {
+            let amount = direction.signed(by);
+            self.model
+                .count_once(id, HUBS.contains(&node), number, amount);
         }
     }
 
@@ -203,6 +240,12 @@ impl Chain {
         }
         let mut result = Ok(());
         for _ in 0..40 {
+            // After a restore, the hub tells the admin which prefixes to add again.
+            for shop in SHOPS {
+                for prefix in self.write_prefixes(shop) {
+                    self.add_prefix(HUBS[0], shop, &prefix);
+                }
+            }
             result = if self.agrees_within(HUBS[0], 4) {
                 self.compare_nodes().and_then(|()| self.find_garbage())
             } else {
@@ -215,6 +258,13 @@ impl Chain {
             self.run(2_000);
         }
         result?;
+        for (id, sums) in self.model.sums_of_requests() {
+            self.write(HUBS[0], &id, Change::Correct);
+            let sum = PnCounterView::new(&self.world.entity(HUBS[0], &id), 0).value();
+            if !sums.contains(&sum) {
+                return Err(format!("{id} is {sum}, and not one of {sums:?}"));
+            }
+        }
         self.model
             .check(|id| self.values(HUBS[0], id), |id| self.sum(HUBS[0], id))
     }

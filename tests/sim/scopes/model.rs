@@ -27,10 +27,20 @@ struct Counts {
     unsure: u64,
 }
 
+/// A request with an idempotency key. It counts once, however many nodes have accepted it.
+#[derive(Debug, Default)]
+struct Request {
+    amount: i128,
+    is_at_shop: bool,
+    /// True if a hub has accepted it since the last loss.
+    is_at_hub: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Model {
     fields: BTreeMap<EntityId, Vec<Write>>,
     counters: BTreeMap<EntityId, Counts>,
+    requests: BTreeMap<EntityId, BTreeMap<u32, Request>>,
     /// True if a hub has lost its disk.
     pub(super) has_loss: bool,
 }
@@ -57,6 +67,29 @@ impl Model {
         counts.of_shops += u64::from(!is_of_hub);
     }
 
+    pub(super) fn count_once(&mut self, id: &EntityId, is_of_hub: bool, number: u32, amount: i128) {
+        let requests = self.requests.entry(id.clone()).or_default();
+        let request = requests.entry(number).or_default();
+        request.amount = amount;
+        request.is_at_hub |= is_of_hub;
+        request.is_at_shop |= !is_of_hub;
+    }
+
+    /// Returns the values that each counter with such requests may have after its correction.
+    pub(super) fn sums_of_requests(&self) -> Vec<(EntityId, BTreeSet<i128>)> {
+        let add = |sums: BTreeSet<i128>, request: &Request| {
+            let mut new: BTreeSet<_> = sums.iter().map(|sum| sum + request.amount).collect();
+            if !request.is_at_shop && !request.is_at_hub {
+                new.extend(sums);
+            }
+            new
+        };
+        let counters = self.requests.iter();
+        counters
+            .map(|(id, requests)| (id.clone(), requests.values().fold([0].into(), add)))
+            .collect()
+    }
+
     /// From now on, no earlier write of a hub is sure.
     pub(super) fn lose_hub_writes(&mut self) {
         self.has_loss = true;
@@ -65,6 +98,9 @@ impl Model {
         }
         for counts in self.counters.values_mut() {
             counts.unsure = counts.of_hubs;
+        }
+        for request in self.requests.values_mut().flat_map(BTreeMap::values_mut) {
+            request.is_at_hub = false;
         }
     }
 

@@ -1,16 +1,24 @@
 //! Random histories of a chain, with cuts, crashes, failovers, evictions, deletions, lost hubs, a
-//! restore, and changed read prefixes.
+//! restore, changed read prefixes, and added write prefixes.
 
 use grapevine_model::{Collection, PartitionSet};
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus, seq::IndexedRandom};
 
 use super::chain::{CATALOG, Chain, HUBS, OFFERS, SHARED, SHOPS, key, own_prefix};
 use crate::{
-    clients::{client::Change, values},
+    clients::{
+        client::Change,
+        values::{self, ValueChange},
+    },
     world::{disk::Disk, settings::Settings},
 };
 
 const STEPS: usize = 300;
+
+/// Returns a prefix that the hubs write from the start, and that a shop gets only later.
+fn bonus_prefix(shop: usize) -> String {
+    format!("bonus/node-{shop}/")
+}
 
 struct History {
     chain: Chain,
@@ -18,6 +26,7 @@ struct History {
     backup: Option<Disk>,
     /// The number of hubs that may still be lost.
     losses: u32,
+    last_request: u32,
 }
 
 impl History {
@@ -28,25 +37,47 @@ impl History {
             .clone()
     }
 
+    /// A hub with a new disk takes no requests before it has met its cluster.
+    fn takes_requests(&self, node: usize) -> bool {
+        let node = &self.chain.world.nodes[node];
+        node.up && node.state.scopes().is_some()
+    }
+
     fn write(&mut self) {
         let shop = self.choose(&SHOPS);
-        let mut prefixes = vec![own_prefix(shop), own_prefix(shop)];
-        prefixes.extend((shop != SHOPS[0]).then(|| SHARED.to_owned()));
+        let mut prefixes = self.chain.write_prefixes(shop);
+        prefixes.push(own_prefix(shop));
         let mut node = shop;
         if self.rng.random_bool(0.4) {
             node = self.choose(&HUBS);
-            prefixes.extend([CATALOG.to_owned(), OFFERS.to_owned()]);
+            prefixes.extend([CATALOG.to_owned(), OFFERS.to_owned(), bonus_prefix(shop)]);
         }
         let prefix = self.choose(&prefixes);
         let tag = self.rng.random_range(0..2);
         let name = self.choose(&["a", "b", "c"]);
-        let writer = &self.chain.world.nodes[node];
-        // A hub with a new disk takes no requests before it has met its cluster.
-        if !writer.up || writer.state.scopes().is_none() {
+        if !self.takes_requests(node) {
             return;
         }
+        let points = key(Collection::Counters, &prefix, tag, "points");
+        let repeats_at_shop =
+            self.takes_requests(shop) && self.chain.write_prefixes(shop).contains(&prefix);
         let chain = &mut self.chain;
-        match self.rng.random_range(0..10) {
+        match self.rng.random_range(0..14) {
+            10 | 11 => {
+                self.last_request += 1;
+                chain.count_once(node, &points, self.last_request);
+                // The till has got no response, and repeats the request.
+                if repeats_at_shop && self.rng.random_bool(0.7) {
+                    chain.count_once(shop, &points, self.last_request);
+                }
+            }
+            12 => _ = chain.write(node, &points, Change::Correct),
+            13 => {
+                let changes = [ValueChange::Set(1), ValueChange::Delete];
+                let change = changes.choose(&mut self.rng).expect("there are changes");
+                let message = key(Collection::Topics, &prefix, tag, name);
+                chain.write(node, &message, Change::Value(*change));
+            }
             0..=2 => _ = chain.set(node, &key(Collection::Maps, &prefix, tag, name)),
             3 | 4 => chain.delete(node, &key(Collection::Maps, &prefix, tag, name)),
             5 | 6 => chain.count(node, &key(Collection::Counters, &prefix, tag, "sales")),
@@ -104,6 +135,10 @@ impl History {
                 self.backup = Some(world.nodes[hub].disk.clone());
             }
             13 | 14 if self.losses > 0 => self.lose(hub),
+            15 => {
+                let prefix = self.choose(&[bonus_prefix(shop), SHARED.to_owned()]);
+                self.chain.add_prefix(hub, shop, &prefix);
+            }
             _ => {}
         }
     }
@@ -127,6 +162,7 @@ fn run(seed: u64) -> Result<(), String> {
         rng,
         backup: None,
         losses: u32::from(seed % 2 == 1),
+        last_request: 0,
     };
     history.chain.world.chaos = true;
     for _ in 0..STEPS {
@@ -142,6 +178,7 @@ fn run(seed: u64) -> Result<(), String> {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn the_hubs_agree_with_the_model_and_each_shop_with_its_part() {
     let number =
         |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
@@ -157,6 +194,7 @@ fn the_hubs_agree_with_the_model_and_each_shop_with_its_part() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_reset_keeps_no_unclaimed_cell_of_an_earlier_scope() {
     assert_eq!(run(516), Ok(()));
 }

@@ -9,7 +9,10 @@ use grapevine_model::{
 };
 use grapevine_sync::{Message, engine::Event};
 
-use super::chain::{CATALOG, Chain, HUBS, OFFERS, SHOPS, key, own_prefix};
+use super::{
+    chain::{CATALOG, Chain, HUBS, OFFERS, SHOPS, key, own_prefix},
+    model::HUB_AMOUNT,
+};
 use crate::{
     clients::{client::Change, values::ValueChange},
     world::{disk::Disk, fault::Fault, settings::Settings},
@@ -152,6 +155,37 @@ fn sales_flow_unclaimed_while_a_hub_lacks_an_edit_of_the_office() {
     }
 }
 
+/// Returns the bytes on all links for 300 sales, while a dead hub has `orders` that only the shop
+/// has too.
+fn bytes_of_sales(orders: u32) -> u64 {
+    let mut chain = chain(None);
+    let own = |tag, name: &str| key(Collection::Maps, &own_prefix(SHOP), tag, name);
+    with_old_hub_alone(&mut chain, |chain| {
+        for tag in 0..orders {
+            chain.set(OLD_HUB, &own(tag, "order"));
+        }
+    });
+    chain.world.crash(OLD_HUB);
+    chain.run(LONG_MS);
+    let before = chain.world.network.bytes;
+    for number in 0..300 {
+        let receipt = own(number * 7 % 250, &number.to_string());
+        let sale = chain.set(SHOP, &receipt);
+        chain.run(300);
+        assert_eq!(chain.values(HUB, &receipt), [sale].into());
+    }
+    let bytes = chain.world.network.bytes - before;
+    assert_eq!(chain.converge(), Ok(()));
+    bytes
+}
+
+#[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
+fn a_hub_does_not_fetch_the_orders_of_a_dead_hub_again_and_again() {
+    let bytes = [0, 300].map(bytes_of_sales);
+    assert!(bytes[1] < 2 * bytes[0], "{bytes:?}");
+}
+
 #[test]
 fn garbage_collection_waits_for_a_shop_only_for_the_writers_that_it_sees() {
     for fault in [None, Some(Fault::CollectsWithoutShops)] {
@@ -171,6 +205,7 @@ fn garbage_collection_waits_for_a_shop_only_for_the_writers_that_it_sees() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_failover_takes_no_new_price_back_until_its_hub_is_evicted() {
     for fault in [None, Some(Fault::ResetsAtOnce)] {
         let mut chain = chain(fault);
@@ -187,7 +222,7 @@ fn a_failover_takes_no_new_price_back_until_its_hub_is_evicted() {
 }
 
 #[test]
-fn a_shop_rescues_the_lost_edits_of_its_records_but_no_lost_counts() {
+fn a_shop_rescues_the_lost_edits_and_counts_in_its_write_prefixes() {
     for fault in [None, Some(Fault::DropsLostValues)] {
         let mut chain = chain(fault);
         let [edited, deleted] = ["edited", "deleted"].map(own_map);
@@ -213,9 +248,72 @@ fn a_shop_rescues_the_lost_edits_of_its_records_but_no_lost_counts() {
             chain.values(HUB, &edited) == [edit].into() && chain.values(HUB, &deleted).is_empty();
         assert_eq!(is_rescued, fault.is_none());
         if fault.is_none() {
-            assert_eq!([chain.sum(HUB, &sales), chain.sum(HUB, &stock)], [1, 0]);
+            assert_eq!(
+                [chain.sum(HUB, &sales), chain.sum(HUB, &stock)],
+                [HUB_AMOUNT + 1, 7]
+            );
         }
     }
+}
+
+#[test]
+fn a_repeated_request_counts_once_if_its_first_count_is_lost_after_the_correction() {
+    let mut chain = chain(None);
+    let points = key(Collection::Counters, &own_prefix(SHOP), 0, "points");
+    with_old_hub_alone(&mut chain, |chain| {
+        chain.count_once(OLD_HUB, &points, 1);
+        chain.count_once(SHOP, &points, 1);
+        chain.run(1_000);
+        assert!(chain.write(SHOP, &points, Change::Correct));
+    });
+    chain.replace_hub(OLD_HUB, Disk::new(PartitionSet::USER));
+    assert_eq!(chain.converge(), Ok(()));
+    chain.count_once(HUB, &points, 4);
+    chain.count_once(SHOP, &points, 4);
+    assert_eq!(chain.converge(), Ok(()));
+    assert_eq!(chain.sum(OLD_HUB, &points), 2 + 5);
+}
+
+#[test]
+fn a_reset_that_loses_its_hub_and_its_new_scope_halfway_is_repeated_without_an_alarm() {
+    let mut chain = chain(None);
+    let products = ["a", "b", "c"].map(|name| key(Collection::Maps, CATALOG, 0, name));
+    let prices = products.each_ref().map(|id| chain.set(OLD_HUB, id));
+    for name in ["a", "b", "c"] {
+        chain.set(SHOP, &own_map(name));
+    }
+    // This fills the first page, which is applied last.
+    let state = key(Collection::Kv, &own_prefix(SHOP), 0, "state");
+    chain.write(SHOP, &state, Change::Value(ValueChange::Set(1)));
+    assert_eq!(chain.converge(), Ok(()));
+    chain.world.cut_off(&[HUB]);
+    chain.set_read(OLD_HUB, SHOP, &[]);
+    let deadline_ms = chain.world.now_ms + LONG_MS;
+    while chain.world.holds(SHOP, &products[0]) {
+        assert!(chain.world.step(deadline_ms), "the reset begins");
+    }
+    chain.replace_hub(OLD_HUB, Disk::new(PartitionSet::USER));
+    assert_eq!(chain.converge(), Ok(()));
+    assert_eq!(chain.values(SHOP, &products[0]), [prices[0]].into());
+    assert_eq!(chain.world.repairs, 0);
+}
+
+#[test]
+fn a_shop_deletes_nothing_in_a_write_prefix_that_it_gets_from_a_restored_hub() {
+    let mut chain = chain(None);
+    let points = key(Collection::Maps, "points/", 0, "ann");
+    let value = chain.set(OLD_HUB, &points);
+    chain.set(SHOP, &own_map("deleted"));
+    chain.run(1_000);
+    let backup = chain.world.nodes[HUB].disk.clone();
+    chain.delete(SHOP, &own_map("deleted"));
+    assert_eq!(chain.converge(), Ok(()));
+    chain.replace_hub(OLD_HUB, backup);
+    chain.add_prefix(OLD_HUB, SHOP, "points/");
+    chain.replace_hub(HUB, Disk::new(PartitionSet::USER));
+    assert_eq!(chain.converge(), Ok(()));
+    assert_eq!(chain.values(SHOP, &points), [value].into());
+    assert!(!chain.world.holds(HUB, &own_map("deleted")));
 }
 
 /// The shop has an edit of the office, but not the write before it. So its vector does not show
@@ -271,6 +369,7 @@ fn reset_with_unclaimed_edit(edited: &EntityId) -> (Chain, i64) {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_reset_does_not_repeat_an_edit_that_an_absent_hub_has_replaced() {
     let edited = own_map("edited");
     let (mut chain, _) = reset_with_unclaimed_edit(&edited);
@@ -280,6 +379,7 @@ fn a_reset_does_not_repeat_an_edit_that_an_absent_hub_has_replaced() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_shop_rescues_an_unclaimed_edit_once_its_hub_is_lost() {
     let edited = own_map("edited");
     let (mut chain, edit) = reset_with_unclaimed_edit(&edited);
@@ -309,6 +409,7 @@ fn a_restore_brings_back_nothing_that_a_shop_has_deleted_and_collected() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_row_that_a_shop_misses_raises_the_alarm_and_comes_back() {
     let mut chain = chain(None);
     chain.world.settings.engine.refresh_period_ms = 2_000;
@@ -347,6 +448,7 @@ fn new_read_prefixes_bring_old_data_and_keep_unsent_writes() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn writes_to_other_scopes_cause_no_pulls() {
     let mut chain = chain(None);
     let pages = chain.world.pages_served;

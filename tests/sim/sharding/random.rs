@@ -87,27 +87,31 @@ fn each_partition_ends_on_its_owners_with_exactly_the_durable_writes() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_release_that_waits_through_a_failed_commit_sees_the_write_before_it() {
     assert_eq!(run(3790).err(), None);
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_revived_contact_keeps_the_times_of_its_fields_and_the_nodes_agree() {
     assert_eq!(run(828).err(), None);
 }
 
 #[test]
-#[ignore = "this seed takes long: .ci/run runs it"]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn an_evicted_node_returns_after_it_collected_checkpoints_alone() {
     assert_eq!(run(945).err(), None);
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_revived_contact_is_hidden_again_when_its_reviving_edit_is_deleted() {
     assert_eq!(run(3119).err(), None);
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_write_that_only_an_evicted_owner_has_merges_after_a_collection() {
     assert_eq!(run(3249).err(), None);
 }

@@ -1,5 +1,7 @@
 //! Executes the commands of an engine, as the driver does for a real node.
 
+use grapevine_model::RejoinKind;
+
 use super::*;
 
 impl World {
@@ -109,12 +111,10 @@ impl World {
     fn spoil(&mut self, number: usize, mut op: Op) -> Op {
         self.spoil_rejoin(number, &mut op);
         if let (Some(Fault::DropsLostValues), Claim::Rejoin(rejoin)) = (self.fault, &mut op.claim)
-            && let Some(leaf) = rejoin
-                .reset
-                .filter(|_| PartitionSet::USER.contains(op.partition))
+            && let RejoinKind::ResetPage(leaf, _) = rejoin.kind
             && self.settings.scoped_leaves.first() == Some(&number)
         {
-            // A reset drops what the vector of the hub covers. The next one restores the vector.
+            // A reset drops what the vector of the hub covers.
             let ours = &self.nodes[number].state.partition(op.partition).vector;
             let foreign: Vec<_> = ours
                 .iter()
@@ -299,8 +299,8 @@ impl World {
             page.entities
                 .extend(deltas.filter(|delta| delta.has_counts_beyond(&request.base)));
         }
-        if self.fault == Some(Fault::HidesStamps) {
-            page.stamp = 0;
+        if self.fault == Some(Fault::HidesChangeCounts) {
+            page.change_count = 0;
         }
         request.response(clock, visible, page)
     }

@@ -7,7 +7,7 @@ pub(crate) enum Fault {
     /// Every page of a pull claims its vector.
     ClaimsEarly,
     /// Pages do not say that the partition changed between them.
-    HidesStamps,
+    HidesChangeCounts,
     /// A restarted node goes on from an old copy of its disk under its old replica id.
     ReusesIncarnation,
     /// Sometimes the state of a commit is published without its rows.

@@ -157,12 +157,13 @@ impl World {
     /// Returns false if `one` is a leaf, and has another hub or `other` is no hub.
     fn accepts(&self, one: usize, other: usize) -> bool {
         let mut peers = self.nodes[one].sees.keys();
-        // A hub refuses the key of a scoped leaf until it has the scope.
+        // A hub refuses the key of a scoped leaf until it has the scope, with all write prefixes.
         let is_known = || {
-            let scope = self.nodes[other]
-                .state
-                .scope_of(self.nodes[one].incarnation);
-            scope.is_some() || !self.settings.scoped_leaves.contains(&one)
+            let [own, scope] = [one, other]
+                .map(|node| self.nodes[node].state.scope_of(self.nodes[one].incarnation));
+            let added = own.map_or(&[][..], |own| own.added());
+            scope.is_some_and(|scope| scope.missing(added).next().is_none())
+                || !self.settings.scoped_leaves.contains(&one)
         };
         !self.is_leaf(one)
             || (!self.is_leaf(other)
@@ -260,7 +261,7 @@ impl World {
             store: store_id(node.store),
             http: String::new(),
             peer: String::new(),
-            metered: self.is_leaf(number),
+            is_leaf: self.is_leaf(number),
             is_time_source: false,
             ephemeral: self.settings.ephemeral.contains(&number),
             unix_ms: self.wall_ms(number),

@@ -8,7 +8,7 @@ use std::{
 use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    CellRewrite, Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Op, Outcome,
+    CellRewrite, Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Mutation, Op, Outcome,
     PartitionId, PartitionSet, PartitionState, PartitionSummary, Rejoin, RewriteKind, Root,
     StoredLayout,
 };
@@ -264,24 +264,15 @@ impl Node {
                     let mut seen = WriterContext::default();
                     let fence = change.fence();
                     let state = write_batch.state().clone();
-                    let written = write_batch.write_under(
-                        fence.as_ref(),
-                        &id,
-                        self.incarnation,
-                        wall_ms,
-                        |edit| {
-                            seen = WriterContext::new(vector, edit.entity);
-                            if matches!(change, Change::Correct) {
-                                return Ok(records::correction(
-                                    edit.rows,
-                                    &state,
-                                    &id,
-                                    (edit.dot, edit.time),
-                                ));
-                            }
-                            change.decide(&edit, fault)
-                        },
-                    );
+                    let written = write_batch.write(&id, self.incarnation, wall_ms, |edit| {
+                        seen = WriterContext::new(vector, edit.entity);
+                        if matches!(change, Change::Correct) {
+                            let write = (edit.dot, edit.time);
+                            return Ok(records::correction(edit.rows, &state, &id, write).into());
+                        }
+                        let cells = change.decide(&edit, fault);
+                        cells.map(|cells| Mutation::from(cells).under(fence))
+                    });
                     if matches!(written, Err(StoreError::OutOfScope(_))) {
                         continue;
                     }
@@ -495,7 +486,7 @@ impl Node {
             // Only a release needs the count of operations to survive a failed commit: it may wait
             // in the queue meanwhile. The real store always keeps the count.
             let restored = PartitionState {
-                steps: if has_layout { replayed.steps } else { 0 },
+                change_count: if has_layout { replayed.change_count } else { 0 },
                 ..PartitionState::clone(replayed)
             };
             state.set(partition, restored);

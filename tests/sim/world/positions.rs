@@ -39,7 +39,7 @@ pub(crate) struct CheckpointState {
     last: Option<EntityId>,
     /// The horizon that the node's engine knows, and the contents of its partition at that time.
     horizon: Horizon,
-    steps: u64,
+    change_count: u64,
 }
 
 impl CheckpointState {
@@ -65,9 +65,9 @@ impl World {
         let checkpoints = self.nodes[number]
             .state
             .partition(PartitionId::checkpoints());
-        let steps = checkpoints.steps;
-        if self.nodes[number].checkpointed.steps != steps {
-            self.nodes[number].checkpointed.steps = steps;
+        let change_count = checkpoints.change_count;
+        if self.nodes[number].checkpointed.change_count != change_count {
+            self.nodes[number].checkpointed.change_count = change_count;
             self.nodes[number].checkpointed.horizon = self.horizon(number);
             self.feed(number, Event::HorizonAdvanced);
         }

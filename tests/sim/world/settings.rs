@@ -98,7 +98,7 @@ impl Settings {
             engine: EngineConfig {
                 store: Uuid::nil(),
                 last_report_serial: 0,
-                metered: false,
+                is_leaf: false,
                 leaf: None,
                 is_scoped: false,
                 report_period_ms: rng.random_range(200..=1_000),

@@ -100,6 +100,7 @@ impl ClusterView for FakeCluster {
             replica: self.replica,
             http: "127.0.0.1:1".to_owned(),
             peer: "127.0.0.1:2".to_owned(),
+            discovers: false,
             root: Root(0xab),
             uptime: Duration::from_millis(1_500),
         }

@@ -1,16 +1,13 @@
 """Runs the commands of docs/operations/fleet.md behind its firewall, with nginx and a proxy."""
 
-import contextlib
-import os
 import re
 import shutil
-import signal
-import subprocess
 
 import pytest
 
+from support.hosts import READY, Host
 from support.namespaces import private_mounts, private_network
-from support.sandbox import PATH, shell, until
+from support.sandbox import shell, until
 from support.tools import ROOT, require
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_root]
@@ -20,54 +17,19 @@ NAMES = ["hub1", "hub2", "office", "shop1", "shop2", "proxy"]
 IPS = {name: f"10.0.0.{number}" for number, name in enumerate(NAMES, 2)}
 # The words of the guide's table of ports. shop2 reaches only its proxy.
 GROUPS = {"hubs": ["hub1", "hub2"], "shops": ["shop1", "proxy"], "office": ["office"]}
-READY = "curl -fs --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:7801/readyz"
 
 
-class Host:
-    """A network namespace with a directory. Its firewall drops what `allow` has not named."""
+class FirewalledHost(Host):
+    """Its firewall drops what `allow` has not named."""
 
     def __init__(self, scratch, name):
-        self.name = name
-        self.home = scratch / name
-        self.home.mkdir()
-        self.shells = []
-        self.environment = {"PATH": f"{scratch}:{PATH}", "HOME": str(self.home)}
-        self.namespaces = [f"--{kind}={self.home / kind}" for kind in ("net", "uts")]
-        shell(f"touch net uts; unshare {' '.join(self.namespaces)} hostname {name}", cwd=self.home)
-        self.run(f"""ip link add eth0 type veth peer name {name} netns {os.getpid()}
-            ip address add {IPS[name]}/24 dev eth0
-            ip link set lo up; ip link set eth0 up
-            iptables -P INPUT DROP
+        super().__init__(scratch, name, IPS[name])
+        self.run("""iptables -P INPUT DROP
             iptables -A INPUT -i lo -j ACCEPT
             iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT""")
-        shell(f"ip link set dev {name} master switch up")
 
     def allow(self, source, port, protocol):
         self.run(f"iptables -A INPUT -s {IPS[source]} -p {protocol} --dport {port} -j ACCEPT")
-
-    def run(self, script):
-        """Runs a script that must succeed, and returns its output. Its jobs run until `kill`."""
-        output = self.home / f"{len(self.shells)}.out"
-        with output.open("w") as file:
-            process = subprocess.Popen(
-                ["nsenter", *self.namespaces, "sh", "-ec", script],
-                cwd=self.home,
-                env=self.environment,
-                stdout=file,
-                start_new_session=True,
-            )
-        self.shells.append(process)
-        assert process.wait() == 0, f"on {self.name}, this failed: {script}\n{output.read_text()}"
-        return output.read_text()
-
-    def read(self, name):
-        path = self.home / name
-        return path.read_text() if path.exists() else ""
-
-    def kill(self):
-        while self.shells:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(self.shells.pop().pid, signal.SIGKILL)
 
 
 def start_nginx(office):
@@ -114,7 +76,7 @@ def hosts(program, tmp_path):
     with private_mounts(), private_network():
         shell(f"""mount --bind {tmp_path}/hosts /etc/hosts
             ip link add switch type bridge; ip link set switch up""")
-        hosts = {name: Host(tmp_path, name) for name in NAMES}
+        hosts = {name: FirewalledHost(tmp_path, name) for name in NAMES}
         try:
             open_ports(hosts)
             start_nginx(hosts["office"])

@@ -2,6 +2,8 @@
 
 import itertools
 import os
+import random
+import socket
 import time
 import uuid
 from datetime import datetime
@@ -82,12 +84,8 @@ def test_a_shop_takes_no_time_from_a_minority_of_the_hubs(cluster, start_shop):
 
 
 @pytest.fixture
-def small_disk(tmp_path):
-    disk = tmp_path / "disk"
-    disk.mkdir()
-    run("mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", disk)
-    yield disk
-    run("umount", "--lazy", disk)
+def small_disk(mount_disk):
+    return mount_disk(DISK_MIB)
 
 
 def can_sell(shop):
@@ -184,3 +182,67 @@ def test_a_shop_that_is_full_of_small_records_recovers_too(hub, start_shop, smal
 
     retry("the recovery", has_recovered, 300)
     assert shop.call("GET", "/v1/maps").json()["items"] == []
+
+
+def random_receipt():
+    """Returns about 900 bytes that do not compress."""
+    lines = [{"sku": uuid.uuid4().hex, "cents": random.randrange(10_000)} for _ in range(7)]
+    return {"shop": "s7", "till": 1, "cashier": "ann", "at": time.time(), "lines": lines}
+
+
+@pytest.mark.needs_root
+@pytest.mark.parametrize(
+    ("disk_mib", "count"), [(40, 40_000), pytest.param(120, 110_000, marks=pytest.mark.slow)]
+)
+def test_a_full_shop_keeps_the_space_to_start_and_to_delete(
+    start_node, start_shop, secret, mount_disk, disk_mib, count
+):
+    def send_all(write):
+        for first in range(0, count, 1_000):
+            writes = [{"collection": "maps", "key": key} | write() for key in keys[first:][:1_000]]
+            hub.call("POST", "/v1/batch", {"writes": writes})
+
+    def restart():
+        shop.kill()
+        shop.start(env=ENVIRONMENT)
+
+    hub = start_node("hub", cluster_secret_file=secret, new_cluster="true", remember_deletions_s=5)
+    disk = mount_disk(disk_mib)
+    shop = start_shop(hub, data=disk / "data", remember_deletions_s=5)
+    # With random keys, a flush changes nearly every page of the file.
+    keys = [f"receipts/{uuid.uuid4()}" for _ in range(count)]
+    send_all(lambda: {"op": "put", "fields": random_receipt()})
+    wait_until_full(shop, disk)
+    restart()
+    send_all(lambda: {"op": "delete"})
+
+    def has_recovered():
+        return can_sell(shop) and shop.call("GET", "/v1/cluster/convergence?wait=1s")
+
+    retry("the recovery", has_recovered, 300)
+    restart()
+    assert shop.call("GET", "/v1/maps").json()["items"] == []
+    assert "No space left" not in shop.log.read_text()
+
+
+@pytest.mark.needs_root
+def test_a_backup_that_hangs_does_not_fill_a_small_disk(start_node, mount_disk):
+    def overwrite():
+        keys = [f"receipts/{random.randrange(20_000)}" for _ in range(200)]
+        write = {"collection": "maps", "op": "put"}
+        writes = [write | {"key": key, "fields": random_receipt()} for key in keys]
+        return node.send("POST", "/v1/batch", {"writes": writes}).body
+
+    disk = mount_disk(DISK_MIB)
+    node = start_node("one", data=disk / "data")
+    for _ in range(150):
+        overwrite()
+    # Its snapshot keeps the old pages in use, so each flush needs new ones.
+    connection = node.connect()
+    connection.connect()
+    connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
+    assert connection.begin("GET", "/v1/backup").status == 200
+    retry("a refusal", lambda: b"a long read" in overwrite(), 60)
+    assert (disk / "data/reserve").exists()
+    connection.close()
+    eventually(lambda: can_sell(node), True)

@@ -22,9 +22,9 @@ from support.tools import BUILD_TIMEOUT_S, ROOT, require, run
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
 # A tag, such as "v0.5.0".
-LAST_RELEASE = "v0.5.0"
+LAST_RELEASE = "v0.6.0"
 # False if this build no longer speaks the protocol of that release.
-HAS_COMMON_PROTOCOL = False
+HAS_COMMON_PROTOCOL = True
 NAMES = ["ann", "bob", "eve"]
 # Leases need a new leader when theirs stops.
 RETRY_FOR_S = 20
@@ -164,10 +164,11 @@ def test_an_upgrade_with_a_full_stop_keeps_writes_sessions_and_leases(program, o
     check_upgrade(old_cluster, program, replace_with_full_stop)
 
 
-def test_two_hubs_a_leaf_and_browsers_are_upgraded_one_by_one(program):
+def test_two_hubs_a_shop_and_browsers_are_upgraded_one_by_one(program):
     old = old_program(os.environ.get("UPGRADE_FROM", LAST_RELEASE))
     env = ENVIRONMENT | {"GRAPEVINE": str(program), "OLD_GRAPEVINE": str(old)}
     env["CHROMIUM"] = str(require("chromium-headless-shell", "chromium-headless-shell"))
     web = ROOT / "src/features/web"
-    run(require("npm", "npm"), "ci", "--silent", "--ignore-scripts", cwd=web)
+    for folder in [web, ROOT / "examples/checklist"]:
+        run(require("npm", "npm"), "ci", "--silent", "--ignore-scripts", cwd=folder)
     run("node", "--test", "tests/upgrade.test.js", cwd=web, env=env)

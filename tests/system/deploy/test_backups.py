@@ -140,12 +140,13 @@ def test_a_restore_takes_the_secret_and_the_owner_of_the_setup_directory(
 ):
     shell("grapevine backup -o sealed", start_node("hub", cluster_secret_file=secret))
     shell("grapevine backup -o unsealed", start_node("forger"))
-    shell(f"install -d -o 1234 setup && cp {secret} setup/cluster_secret")
+    shell(f"chmod 755 . && install -d -o 1234 setup && cp {secret} setup/cluster_secret")
     restore = "GRAPEVINE_SETUP_DIR=setup grapevine restore --data new"
     assert "--insecure" in shell(f"{restore} unsealed", check=False).stderr
     shell(f"{restore} sealed")
     data = tmp_path / "new"
-    assert {path.stat().st_uid for path in [data, *data.iterdir()]} == {1234}
+    made = [data, *data.iterdir(), tmp_path / "setup/settings.toml"]
+    assert {path.stat().st_uid for path in made} == {1234}
 
 
 @pytest.mark.needs_root
@@ -265,3 +266,33 @@ def test_the_documented_pipe_to_rclone_leaves_only_complete_backups(
     restored = Node(node.program, tmp_path, "restored").start(env=ENVIRONMENT)
     request.addfinalizer(restored.kill)
     assert shell("grapevine kv get greeting", restored).stdout.strip() == "hello"
+
+
+def test_a_restore_replaces_no_setup_file_and_advises_no_new_secret(hub, secret, shell, tmp_path):
+    def setup_files(name):
+        return {path.name: path.read_bytes() for path in (tmp_path / name / "setup").iterdir()}
+
+    hub.run("backup", "-o", tmp_path / "backup")
+    restore = f"grapevine restore backup --secret-file {secret} --data"
+    shell("grapevine init --data mistaken")
+    before = setup_files("mistaken")
+    assert "another cluster secret" in shell(f"{restore} mistaken", check=False).stderr
+    assert setup_files("mistaken") == before
+    assert os.listdir(tmp_path / "mistaken") == ["setup"]
+
+    shell(f"{restore} first --http 127.0.0.1:7811")
+    before = setup_files("first")
+    assert b'name = "hub"' in before["settings.toml"]
+    assert b"127.0.0.1:7811" in before["settings.toml"]
+    shell("mkdir second && cp -r first/setup second")
+    printed = shell("grapevine restore backup --data second --name other").stderr
+    assert "not saved: name" in printed and "restored-1.token" in printed
+    assert setup_files("second").items() >= before.items()
+
+    shell(f"{restore} copy --copy && test ! -e copy/setup && rm -r first/setup")
+    for data in "first", "copy":
+        for command in "init", "serve --http 127.0.0.1:0 --peer 127.0.0.1:0":
+            refusal = shell(f"timeout 60 grapevine {command} --data {data}", check=False)
+            assert "belongs to a cluster" in refusal.stderr and "secret new" not in refusal.stderr
+    refusal = shell("timeout 60 grapevine serve --data first --peer 0.0.0.0:0", check=False)
+    assert "secret of its cluster" in refusal.stderr and "secret new" not in refusal.stderr

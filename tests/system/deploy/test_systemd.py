@@ -148,10 +148,9 @@ def restore_nightly_backup(machine):
     assert oldest == second
     assert metric(machine, "grapevine_backup_timestamp_seconds") > 0
 
-    machine.run(f"systemctl stop grapevine; rm -r {DATA}")
-    script = commands("backups.md", "Restore a node")[0]
+    machine.run("cp /etc/grapevine/setup/cluster_secret /home/user/secret")
+    script = commands("backups.md", "Restore a node")[1]
     machine.run(re.sub(r"\S+\.backup", newest, script), user="user")
-    machine.run("systemctl start grapevine")
 
 
 def metric(machine, name):

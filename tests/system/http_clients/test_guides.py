@@ -18,15 +18,10 @@ trap 'echo {SEPARATOR}' DEBUG
 """
 
 
-@pytest.mark.parametrize(
-    ("name", "section"),
-    [("api", ""), ("api-offline", ""), ("filters", ""), ("cli", "Import and export records")],
-)
-def test_the_guide_prints_what_it_says(name, section, node, program, tmp_path):
+@pytest.mark.parametrize("name", ["api", "api-offline", "filters", "import-records"])
+def test_the_guide_prints_what_it_says(name, node, program, tmp_path):
     require("curl", "curl")
     page = (ROOT / f"docs/guides/{name}.md").read_text()
-    if section:
-        page = page.split(f"\n## {section}")[1].split("\n## ")[0]
     # A stream has no end.
     blocks = [block for block in re.findall(r"```sh\n(.*?)```", page, re.S) if " -N " not in block]
     script = re.sub(r"localhost:780\d", node.http, "".join(blocks))
@@ -38,3 +33,13 @@ def test_the_guide_prints_what_it_says(name, section, node, program, tmp_path):
     assert checked
     for expected, output in zip(RESULT.findall(script), checked, strict=True):
         assert expected in output
+
+
+def test_a_reader_can_repeat_an_offline_edit_with_another_patch(node):
+    require("curl", "curl")
+    page = (ROOT / "docs/guides/api-offline.md").read_text()
+    setup, edit = re.findall(r"```sh\n(.*?)```", page, re.S)[:2]
+    script = setup + edit + edit.replace("Analyst", "Pilot")
+    script = re.sub(r"localhost:780\d", node.http, script)
+    output = run("bash", "-ec", PRELUDE + script, env=ENVIRONMENT).stdout
+    assert re.findall(r'"status":"(\w+)"', output) == ["applied", "applied"]

@@ -14,7 +14,7 @@ export const MEMBER_SEPARATOR = "\u0000";
 
 const QUEUE = { keyPath: "seq", autoIncrement: true };
 const SCHEMA = {
-  version: 5,
+  version: 6,
   minVersion: 2,
   tables: {
     entities: { keyPath: ["collection", "key"], indexes: { terms: "terms" }, multiEntry: true },
@@ -25,6 +25,7 @@ const SCHEMA = {
         group: "group",
         state: "state",
         refusal: "refusal.kind",
+        members: "members",
       },
     },
     counts: QUEUE,

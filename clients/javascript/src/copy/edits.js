@@ -67,7 +67,7 @@ const EMPTY_CONTACT = {
 /** Leaves out the properties that only the copy needs. @param {PendingEdit} stored */
 export function requestForm(stored) {
   const { seq, firstSeq, state, refusal, mayHaveArrived, mergedMs, ...rest } = stored;
-  const { name, needsRow, isNew, ...edit } = rest;
+  const { name, needsRow, isNew, buildsOn, members, ...edit } = rest;
   return edit;
 }
 
@@ -79,7 +79,8 @@ export function requestForm(stored) {
 export function checkEdit(given) {
   /** @type {PendingEdit} */
   const json = readJson(writeJson(given));
-  const { id, at, version, base, creates, not_after, group, ...edit } = requestForm(json);
+  const { id, at, version, base, creates, not_after, own_since, group, ...edit } =
+    requestForm(json);
   delete Object(edit.contact).versions;
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
@@ -205,6 +206,7 @@ function editedValue(value, edit) {
         key,
         conflicts: 0,
         ...rest,
+        ...(versions?.ownSince && { versions: { ownSince: versions.ownSince } }),
         version,
         fields: putFields(edit.fields),
         updated_at: at,

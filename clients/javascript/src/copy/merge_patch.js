@@ -24,6 +24,7 @@ export const memberOf = (object, name) =>
  * @returns {boolean}
  */
 export function isSame(one, other) {
+  if (Object.is(one, other)) return true;
   if (Array.isArray(one) && Array.isArray(other))
     return one.length === other.length && one.every((item, index) => isSame(item, other[index]));
   if (!isObject(one) || !isObject(other)) return formatJson(one) === formatJson(other);

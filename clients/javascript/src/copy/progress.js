@@ -7,6 +7,7 @@
 
 import { newerState } from "./clocks.js";
 import { prefixRange, rangeOf, rowKey } from "./database.js";
+import { markOwnEdits } from "./own_edits.js";
 import { rowWriter } from "./rows.js";
 
 /** @import { ChangesPage } from "../api.js" */
@@ -16,13 +17,18 @@ import { rowWriter } from "./rows.js";
 
 /**
  * @typedef {{ collection: string, prefix: string, maxEntities: number, access: Access,
- *   filter?: import("./app/copy_filter.js").CopyFilter }} Scope
+ *   filter?: import("./app/copy_filter.js").CopyFilter, admits?: Admits }} Scope
+ */
+/**
+ * @typedef {(tables: Record<string, Table>, page: ChangesPage, progress: Progress) => Promise<boolean>}
+ *   Admits Only the scope of a shared folder has it. If it returns false, the download ends.
  */
 /**
  * @typedef {object} Progress
  * @property {string} [since]
  * @property {number} [round]
  * @property {boolean} [isComplete]
+ * @property {string[]} [prefixes] Those whose rows are all here: see `sync/new_rights.js`.
  * @property {boolean} [mayBeLost]
  * @property {boolean} [wasEmpty]
  * @property {number} [storedMs] The time of the last page.
@@ -80,7 +86,14 @@ export async function inheritProgress(meta, scope) {
   };
 }
 
-/** Returns the keys of all progress that shares rows. @param {Table} meta @param {Scope} scope */
+/** Returns the prefixes of the keys that are under both lists. @param {string[]} ones @param {string[]} others */
+export function intersect(ones, others) {
+  const within = (/** @type {string[]} */ inner, /** @type {string[]} */ outer) =>
+    inner.filter((prefix) => outer.some((other) => prefix.startsWith(other)));
+  return [...new Set([...within(ones, others), ...within(others, ones)])];
+}
+
+/** Returns the keys of all progress that shares rows. @param {Table} meta @param {Pick<Scope, "collection" | "prefix">} scope */
 export async function overlappingKeys(meta, { collection, prefix }) {
   const keys = /** @type {string[][]} */ (await meta.keys(rangeOf(collection)));
   return keys.filter(([, other]) => other.startsWith(prefix) || prefix.startsWith(other));
@@ -111,12 +124,15 @@ export async function storePage(tables, scope, progress, page, setAside) {
   const compares = awaited || progress.isComplete;
   const keys = page.items.map(rowKey);
   const rows = await Promise.all(
-    compares || setAside ? keys.map((key) => entities.get([collection, key])) : [],
+    compares || setAside || !wasEmpty ? keys.map((key) => entities.get([collection, key])) : [],
   );
+  await markOwnEdits(tables, page.items, rows);
   const putRow = await rowWriter({ entities, meta });
   const deleted = new Map(progress.deletions);
   const omitted = new Set(deferredKeys(progress));
   const tooLarge = new Set(progress.tooLarge);
+  /** @type {{ change: import("../types.js").Change, value: any }[]} */
+  const deletedRows = [];
   const values = page.items.map((change, index) => {
     const key = keys[index];
     if (change.too_large) tooLarge.add(key);
@@ -144,6 +160,7 @@ export async function storePage(tables, scope, progress, page, setAside) {
     if (value) putRow({ collection, key, value, clock, round: (awaited && ours.round) || round });
     else {
       entities.delete([collection, key]);
+      if (change.deleted && ours.value) deletedRows.push({ change, value: ours.value });
       deleted.set(key, change.left && clock ? { ...clock, hasLeft: true } : clock);
     }
     return value;
@@ -168,11 +185,12 @@ export async function storePage(tables, scope, progress, page, setAside) {
       ? { ...progress, awaited, hasDoubtfulRows, detour: { since, isComplete, deferred } }
       : { since, round: firstRound, isComplete, deferred, ...fullRead };
     const deletions = [...deleted].slice(-MAX_DELETIONS);
+    const prefixes = filter ? undefined : access.rangesIn(collection).prefixes;
     meta.put(
-      { ...next, deletions, tooLarge: [...tooLarge], storedMs: Date.now() },
+      { ...next, prefixes, deletions, tooLarge: [...tooLarge], storedMs: Date.now() },
       progressKey(scope),
     );
-    return { fits: true, deferred, tooLarge, values: hasSwept ? undefined : values };
+    return { fits: true, deferred, tooLarge, deletedRows, values: hasSwept ? undefined : values };
   }
   entities.clear(range);
   // The positions of other prefixes count on these rows.

@@ -1,5 +1,6 @@
 // Decides when a copy synchronizes: after a change, and again while no node can be reached.
 
+import { onForeground } from "../platform.js";
 import { sleep, throttle } from "../util.js";
 
 /** @import { Grapevine } from "../grapevine.js" */
@@ -78,6 +79,8 @@ export function runSyncLoop(client, scopes, sync, signal) {
   };
   globalThis.addEventListener?.("online", wake, { signal });
   globalThis.document?.addEventListener("visibilitychange", wake, { signal });
+  // A phone has frozen the application, so its stream may be dead without an error.
+  onForeground(watch, signal);
   client.tokenChanges.addEventListener("change", watch, { signal });
   signal.addEventListener("abort", watch);
   watch();

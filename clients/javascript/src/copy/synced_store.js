@@ -1,6 +1,7 @@
 // One database that follows the cluster. It knows no users: see `app/local_copy.js`.
 
 import { GrapevineError } from "../error.js";
+import { throwIfAborted } from "../platform.js";
 import { sleep, uuid } from "../util.js";
 import {
   editsOf,
@@ -12,20 +13,23 @@ import {
 } from "./database.js";
 import { applyEdits, checkEdit } from "./edits.js";
 import { deferredKeys, readProgress } from "./progress.js";
-import { groupBy, isMerged, orderKey, statusOf } from "./queue.js";
+import { changesOf, groupBy, isMerged, setAsideChanges, statusOf } from "./queue.js";
 import { rowWriter } from "./rows.js";
 import { runSyncLoop } from "./sync_loop.js";
+import { pathsOf } from "./versions.js";
 
 /** @import { CopyFilter } from "./app/copy_filter.js" */
+/** @import { FolderContext, Folders } from "./app/folders.js" */
 /** @import { Database } from "./database.js" */
 /** @import { Grapevine } from "../grapevine.js" */
 /** @import { CopyChange, CopyOptions, CopyState, CopyValue, Edit } from "../types.js" */
-/** @import { PendingChange, PendingEdit, PendingStatus, ReadValue, SetAside } from "../types.js" */
+/** @import { PendingChange, PendingEdit, PendingStatus, ReadValue, Refusal } from "../types.js" */
 
 /**
  * @typedef {object} Access The rights of the access token.
  * @property {string} id Differs if the readable keys differ. Empty if all are readable.
  * @property {(collection: string, key: string) => boolean} allows
+ * @property {(collection: string) => { prefixes: string[], keys: string[] }} rangesIn What it reads.
  * @property {() => Promise<void>} verify Runs before each synchronization.
  */
 
@@ -41,7 +45,8 @@ import { runSyncLoop } from "./sync_loop.js";
  */
 
 /** @typedef {() => Promise<typeof import("./sync/index.js")>} LoadSync */
-/** @typedef {CopyOptions & { loadSync: LoadSync, filter?: CopyFilter }} StoreOptions */
+/** @typedef {CopyOptions & { loadSync: LoadSync, filter?: CopyFilter,
+ * createFolders?: (context: FolderContext) => Folders }} StoreOptions */
 
 /** Maximum number of edits that wait or were refused. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
@@ -51,7 +56,12 @@ const MAX_EDIT_BYTES = 8 * 1_024 * 1_024;
 const TAKEOVER_MS = 3_000;
 export const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
 /** @type {Access} */
-const FULL_ACCESS = { id: "", allows: () => true, verify: async () => {} };
+export const FULL_ACCESS = {
+  id: "",
+  allows: () => true,
+  rangesIn: () => ({ prefixes: [""], keys: [] }),
+  verify: async () => {},
+};
 
 /** The data and the edits behind a `LocalCopy`, which describes the events and the methods. */
 export class SyncedStore extends EventTarget {
@@ -61,6 +71,9 @@ export class SyncedStore extends EventTarget {
   #scopes;
   #access;
   #downloadAfter;
+  #startDownloads = () => {};
+  /** True if the last synchronization has failed, and no page has arrived since. */
+  #hasFailed = false;
   #maxEditBytes;
   #loadSync;
   /** @type {import("./sync/upload.js").Uploader | undefined} */
@@ -95,6 +108,7 @@ export class SyncedStore extends EventTarget {
     setAside: 0,
     waitingFiles: 0,
     failedFiles: 0,
+    folders: {},
   };
 
   /** @param {Grapevine} client @param {Database} database @param {StoreOptions} options */
@@ -120,7 +134,25 @@ export class SyncedStore extends EventTarget {
         filter: this.filter?.forScope(collection, prefix),
       })),
     );
-    this.#downloadAfter = options.downloadAfter;
+    /** Only the copy of an application follows folders. */
+    this.folders = options.createFolders?.({
+      client,
+      database,
+      signal: this.signal,
+      collections,
+      isOwn: (collection, key) => this.#hasPrefixOf(key) && access.allows(collection, key),
+      onChange: (changes) => this.#changed(changes),
+      syncSoon: () => this.#syncSoon(),
+      retryRefused: () => {
+        this.#uploader?.endPause();
+        this.#syncSoon();
+      },
+    });
+    this.#downloadAfter = new Promise((resolve, reject) => {
+      this.#startDownloads = () => resolve(undefined);
+      Promise.resolve(options.downloadAfter).then(resolve, reject);
+    });
+    this.#downloadAfter.catch(() => {});
     database.onMessage = (data) => {
       this.#emit("rows", Array.isArray(data) ? data : undefined);
       this.#count().then(() => this.#emit("change"));
@@ -152,9 +184,35 @@ export class SyncedStore extends EventTarget {
     return this.#stopping.signal;
   }
 
-  /** @param {Pick<CopyState, "waitingFiles" | "failedFiles">} counts */
-  setFileCounts(counts) {
-    this.#set(counts);
+  /** For the parts of the state that the store does not know itself. @param {Partial<CopyState>} changes */
+  setState(changes) {
+    this.#set(changes);
+  }
+
+  /** True if an entity that the copy lacks is absent, and not only unknown. @param {string} collection */
+  isComplete(collection, prefix = "") {
+    if (this.folders?.isLoading(prefix)) return false;
+    const { complete, partial, deferred, syncedAt } = this.state;
+    // A prefix that the user may not read is never downloaded, but is empty for this user.
+    const hasEnded = complete.includes(collection) || Boolean(syncedAt);
+    return hasEnded && !partial.includes(collection) && !deferred;
+  }
+
+  /** Waits for the end of the first download, or for the first request that fails. @param {string} collection */
+  async whenDownloaded(collection, prefix = "") {
+    const { signal } = this;
+    const hasEnded = () =>
+      this.#hasFailed ||
+      ((this.state.complete.includes(collection) || this.state.syncedAt) &&
+        !this.folders?.isLoading(prefix));
+    if (!this.#collections.includes(collection) || hasEnded() || signal.aborted) return;
+    this.#startDownloads();
+    const listening = new AbortController();
+    await new Promise((resolve) => {
+      this.addEventListener("state", () => hasEnded() && resolve(undefined), listening);
+      signal.addEventListener("abort", resolve, listening);
+    });
+    listening.abort();
   }
 
   /** Sends no more requests. Reads and edits still work. */
@@ -229,14 +287,19 @@ export class SyncedStore extends EventTarget {
       },
     );
     // Nothing updates the rows that were copied for another prefix.
-    const current = rows.filter(({ key, round }) => !round || this.#hasPrefixOf(key));
+    const current = rows.filter(
+      ({ key, round }) =>
+        ((!round || this.#hasPrefixOf(key)) && this.#access.allows(collection, key)) ||
+        this.folders?.includes(key),
+    );
+    // The person's own edits are shown even under a forbidden key, so that their refusal is seen.
     /** @type {Map<string, any>} */
     const values = new Map(current.map((row) => [row.key, row.value]));
     /** @type {Map<string, PendingEdit[]>} */
     const changes = groupBy(waiting, rowKey);
     for (const [key, edits] of changes) values.set(key, applyEdits(values.get(key), edits));
     const listed = [...values].flatMap(([key, value]) => {
-      if (value === undefined || !this.#access.allows(collection, key)) return [];
+      if (value === undefined) return [];
       const edits = changes.get(key);
       const hasLeft = collection === "maps" && this.filter?.excludes({ key, value });
       // The person must see a refusal, even if the change takes the record out of the filter.
@@ -258,25 +321,29 @@ export class SyncedStore extends EventTarget {
   }
 
   /**
-   * Stores an edit, or several as a group.
+   * Stores an edit, or several as a batch.
    * @param {import("./sync/enqueue.js").NewEdit[]} given
-   * @param {{ delayMs?: number, sideWrite?: SideWrite }} options
+   * @param {{ delayMs?: number, sideWrite?: SideWrite, refusal?: Refusal, buildsOn?: string }} options
    */
-  async write(given, { delayMs = 0, sideWrite } = {}) {
+  async write(given, { delayMs = 0, sideWrite, refusal, buildsOn } = {}) {
     if (given.length === 0) return;
     if (this.state.waiting + this.state.refused + given.length > MAX_UNSENT_EDITS)
       throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
     const { enqueue } = await this.#loadSync();
-    const names = ["entities", "edits", "meta", ...(sideWrite?.tables ?? [])];
+    const names = ["entities", "edits", "meta", "setAside", ...(sideWrite?.tables ?? [])];
     const growth = await this.#database.write(names, async (tables) => {
       await sideWrite?.run(tables);
       return enqueue(tables, given, {
         isCopied: ({ collection, key }) =>
-          this.state.complete.includes(collection) && this.#hasPrefixOf(key),
+          this.folders?.includes(key)
+            ? !this.folders.isLoading(key)
+            : this.state.complete.includes(collection) && this.#hasPrefixOf(key),
         isFiltered: (edit) => Boolean(this.filter?.appliesTo(edit)),
         keepsRead: !this.#stopping.signal.aborted,
         maxEditBytes: this.#maxEditBytes,
         isDelayed: delayMs > 0,
+        refusal,
+        buildsOn,
       });
     });
     // Only this device has the edit, so the browser should not evict the copy.
@@ -284,7 +351,11 @@ export class SyncedStore extends EventTarget {
     // Counting in the database takes longer with each edit that waits.
     const counts = growth === undefined ? undefined : { waiting: this.state.waiting + growth };
     await this.#changed(
-      given.map(({ edit }) => edit),
+      given.map(({ edit: { collection, key, patch } }) => ({
+        collection,
+        key,
+        paths: patch && collection === "maps" ? pathsOf(patch) : [[]],
+      })),
       counts,
     );
     if (delayMs > 0) this.#delay ??= this.#sendAfter(delayMs).catch(() => {});
@@ -313,40 +384,46 @@ export class SyncedStore extends EventTarget {
     });
   }
 
-  /** @param {{ collection: string, key: string }} [id] Without it, all. @returns {Promise<PendingChange[]>} */
-  async pending(id) {
-    /** @type {PendingEdit[]} */
-    const all = await this.#database.read(["edits"], ({ edits }) =>
-      id ? editsOf(edits, id) : edits.list(),
-    );
-    return [...groupBy(all, orderKey).values()].map((edits) => {
-      const [{ collection, key }] = edits;
-      return { collection, key, ...statusOf(edits), edits };
-    });
+  /** Returns all work that no node shows. @returns {Promise<PendingChange[]>} */
+  pending() {
+    return this.#database.read(["edits", "setAside"], async ({ edits, setAside }) => [
+      ...changesOf(await edits.list()),
+      ...setAsideChanges(await setAside.list()),
+    ]);
   }
 
-  /** @returns {Promise<SetAside[]>} */
-  setAside() {
-    return this.#database.read(["setAside"], ({ setAside }) => setAside.list());
+  /** Returns the changes of one key that wait or were refused. @param {{ collection: string, key: string }} id */
+  async queuedChanges(id) {
+    return changesOf(await this.#database.read(["edits"], ({ edits }) => editsOf(edits, id)));
   }
 
   /** Runs a function of `sync/pending.js`. @param {(tables: Record<string, import("./database.js").Table>) => unknown} change */
   async changeQueue(change) {
-    await this.#database.write(["edits", "setAside", "meta"], change);
+    const discarded = await this.#database.write(["edits", "setAside", "meta"], change);
     await this.#changed();
+    if (Array.isArray(discarded)) {
+      // An input must not bring a discarded text back with its next key.
+      await this.#changed(
+        discarded.map(({ collection, key }) => ({ collection, key, paths: [[]] })),
+      );
+      this.folders?.markStale(discarded.map(({ key }) => key));
+    }
     this.#uploader?.endPause();
     this.#sendSoon();
   }
 
-  /** Discards all pending changes, and all that is set aside. */
+  /** Discards all pending changes. */
   discardAll() {
-    return this.changeQueue(({ edits, setAside }) => {
+    return this.changeQueue(async ({ edits, setAside }) => {
+      const discarded = await edits.list();
       edits.clear();
       setAside.clear();
+      return discarded;
     });
   }
 
   sync() {
+    this.folders?.markStale();
     this.#uploader?.endPause();
     this.#uploader?.endDelay();
     return this.#queueSync();
@@ -375,12 +452,12 @@ export class SyncedStore extends EventTarget {
   async #sync(mayEndSession = true) {
     const { signal } = this.#stopping;
     try {
-      signal.throwIfAborted();
+      throwIfAborted(signal);
       const { download, Uploader } = await this.#loadSync();
       this.#uploader ??= new Uploader(this.#client, this.#database, signal, this.#maxEditBytes);
       const uploader = this.#uploader;
       await this.#access.verify();
-      signal.throwIfAborted();
+      throwIfAborted(signal);
       await uploader.repeatMerged();
       const upload = () =>
         uploader.sendAll(this.state.isOnline, (results) => this.#onSent(results));
@@ -396,14 +473,22 @@ export class SyncedStore extends EventTarget {
         signal,
         upload,
         repeat,
-        onChange: this.#changed.bind(this),
+        onChange: (/** @type {CopyChange[] | undefined} */ changes) => {
+          this.#hasFailed = false;
+          return this.#changed(changes);
+        },
       };
       const downloads = this.#scopes.map((scope) =>
         download(this.#client, this.#database, scope, options),
       );
+      const folders = this.folders?.sync((scope) =>
+        download(this.#client, this.#database, scope, options),
+      );
       // If one fails, the others must not store an old page during the next upload.
-      await Promise.allSettled(downloads);
+      await Promise.allSettled([...downloads, folders]);
       const areComplete = await Promise.all(downloads);
+      await folders;
+      this.#hasFailed = false;
       await uploader.noteDownload();
       const partial = this.#collections.filter((name) => !this.#holdsForAll(name, areComplete));
       // Nothing tells what has changed in a collection that is not copied.
@@ -419,6 +504,7 @@ export class SyncedStore extends EventTarget {
       }
       // The loop must begin to retry. Its stream may still be open, and then nothing wakes it.
       if (!this.state.error) this.#syncSoon();
+      this.#hasFailed = true;
       const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
       const isDiskFull = /** @type {Error} */ (error).name === "QuotaExceededError";
       this.#set({
@@ -431,7 +517,8 @@ export class SyncedStore extends EventTarget {
 
   /** @param {import("./sync/results.js").EditResult[]} results */
   async #onSent(results) {
-    await this.#changed(results.map(({ edit }) => edit));
+    this.folders?.markStale(results.map(({ edit }) => edit.key));
+    await this.#changed(results.map(({ edit: { collection, key } }) => ({ collection, key })));
     const merged = results.filter(({ result }) => isMerged(result));
     const refused = results.filter(({ edit, result }) => !isMerged(result) && !edit.refusal);
     for (const [name, detail] of Object.entries({ merged, refused }))
@@ -446,7 +533,7 @@ export class SyncedStore extends EventTarget {
   async #changed(changes, counts) {
     if (this.#isClosed) return;
     this.#emit("rows", changes);
-    this.#database.broadcast(changes?.map(({ collection, key }) => ({ collection, key })));
+    this.#database.broadcast(changes?.map(({ current, ...change }) => change));
     if (counts) this.#set(counts);
     else await this.#count();
     this.#emit("change");
@@ -455,10 +542,11 @@ export class SyncedStore extends EventTarget {
   async #count() {
     if (this.#isClosed) return;
     await this.#database.read(["edits", "setAside", "meta"], async (tables) => {
-      const [unsent, refused, setAside, ...progress] = await Promise.all([
+      const [unsent, refused, setAside, folders = {}, ...progress] = await Promise.all([
         tables.edits.count(),
         tables.edits.count({ index: "refusal" }),
         tables.setAside.count(),
+        this.folders?.load(tables.meta),
         ...this.#scopes.map((scope) => readProgress(tables.meta, scope)),
       ]);
       const areComplete = progress.map((one) => (one.detour ?? one).isComplete);
@@ -479,6 +567,7 @@ export class SyncedStore extends EventTarget {
         waiting: unsent - refused,
         refused,
         setAside,
+        folders,
         complete,
         isBehind,
         deferred,

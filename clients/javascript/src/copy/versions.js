@@ -4,17 +4,17 @@
 // Her screen shows her own text, and his title. So her next text must have version 1, or it would
 // erase his. A value lists such exceptions from its `version` in `versions`.
 
-import { hasMembers } from "./merge_patch.js";
+import { hasMembers, isObject, literal, memberOf } from "./merge_patch.js";
 
 /** @import { Fields, PendingEdit, ReadValue } from "../types.js" */
 
 /** @param {string[]} path @param {string[]} start */
 const startsWith = (path, start) => start.every((name, index) => name === path[index]);
 /** @param {string[]} one @param {string[]} other */
-const overlaps = (one, other) => startsWith(one, other) || startsWith(other, one);
+export const overlaps = (one, other) => startsWith(one, other) || startsWith(other, one);
 
 /** Returns the paths at which `patch` writes. @param {Fields} patch @returns {string[][]} */
-function pathsOf(patch) {
+export function pathsOf(patch) {
   return Object.entries(patch).flatMap(([name, change]) => {
     const inner = hasMembers(change) ? pathsOf(change) : [];
     return inner.length ? inner.map((path) => [name, ...path]) : [[name]];
@@ -28,27 +28,8 @@ function pathsOf(patch) {
  * @param {string[]} path
  */
 export function versionAt(read, path) {
-  const { hiding = [], combined = [] } = read.versions ?? {};
-  return ([...hiding, ...combined].find((other) => overlaps(path, other.path)) ?? read).version;
-}
-
-/**
- * Returns `read` after values that have `version` were put in front of those at `paths`.
- * @template {ReadValue} R
- * @param {R} read
- * @param {string[][]} paths
- * @param {string | undefined} version
- * @param {number} [order] It is lower for an older version.
- * @returns {R}
- */
-export function withHiding(read, paths, version, order = Number.MAX_SAFE_INTEGER) {
-  const { hiding = [], combined } = read.versions ?? {};
-  const added = paths
-    .filter((path) => !hiding.some((other) => startsWith(path, other.path) && other.order <= order))
-    .map((path) => ({ path, version, order }));
-  if (added.length === 0) return read;
-  const all = [...hiding, ...added].sort((one, other) => one.order - other.order);
-  return { ...read, versions: { hiding: all, combined } };
+  const { hiding = [] } = read.versions ?? {};
+  return (hiding.find((other) => overlaps(path, other.path)) ?? read).version;
 }
 
 /**
@@ -56,29 +37,41 @@ export function withHiding(read, paths, version, order = Number.MAX_SAFE_INTEGER
  * @template {ReadValue} R
  * @param {R} read
  * @param {PendingEdit} edit
+ * @returns {R}
  */
 export function withPending(read, { patch = {}, version, seq, firstSeq = seq }) {
-  const stored = { version: read.version, versions: { combined: read.versions?.combined } };
-  const paths = pathsOf(patch).filter((path) => versionAt(stored, path) !== version);
-  return withHiding(read, paths, version, firstSeq);
+  if (version === read.version) return read;
+  // A lower order means an older version. An edit that is not stored yet has no `seq`.
+  const order = firstSeq ?? Number.MAX_SAFE_INTEGER;
+  const { hiding = [] } = read.versions ?? {};
+  const added = pathsOf(patch)
+    .filter((path) => !hiding.some((other) => startsWith(path, other.path) && other.order <= order))
+    .map((path) => ({ path, version, order }));
+  if (added.length === 0) return read;
+  const all = [...hiding, ...added].sort((one, other) => one.order - other.order);
+  return { ...read, versions: { ...read.versions, hiding: all } };
 }
 
 /**
- * Returns `read` after the value at `path` was taken from another version of the record.
- * @template {ReadValue} R
- * @param {R} read
+ * Returns the replacement of an object as changes of its members, if these have different versions.
+ * No single version is right then. The current one covers a value behind the pending member. The
+ * older one can cover the value of another member, which has become a conflict since.
+ * @param {unknown} change
+ * @param {ReadValue} read
  * @param {string[]} path
- * @param {string | undefined} version
- * @returns {R}
  */
-export function withCombined(read, path, version) {
-  const { hiding = [], combined = [] } = read.versions ?? {};
-  const isOutside = (/** @type {{ path: string[] }} */ other) => !startsWith(other.path, path);
-  const versions = {
-    hiding: hiding.filter(isOutside),
-    combined: [{ path, version }, ...combined.filter(isOutside)],
-  };
-  return { ...read, versions };
+function asMembers(change, read, path) {
+  const hiding = read.versions?.hiding?.filter((other) => overlaps(path, other.path)) ?? [];
+  if (hiding.length === 0 || hiding.some((other) => startsWith(path, other.path))) return undefined;
+  const [old, object] = [path.reduce(memberOf, read.fields), literal(change)];
+  if (hasMembers(change) || !isObject(old) || !isObject(object)) return undefined;
+  const removals = Object.fromEntries(Object.keys(old).map((name) => [name, null]));
+  const values = Object.entries(object).map(([name, value]) => [
+    name,
+    value === null || isObject(value) ? { $replace: value } : value,
+  ]);
+  const members = { ...removals, ...Object.fromEntries(values) };
+  return values.length > 0 && hasMembers(members) ? members : undefined;
 }
 
 /**
@@ -92,8 +85,9 @@ export function withCombined(read, path, version) {
 export function splitByVersion(patch, read, depth, path = []) {
   /** @type {Map<string | undefined, [string, unknown][]>} */
   const parts = new Map();
-  for (const [name, change] of read.versions ? Object.entries(patch) : []) {
+  for (const [name, given] of read.versions ? Object.entries(patch) : []) {
     const inner = [...path, name];
+    const change = (inner.length < depth && asMembers(given, read, inner)) || given;
     /** @type {[string | undefined, unknown][]} */
     const changes =
       inner.length < depth && hasMembers(change)

@@ -1,5 +1,7 @@
 //! Invitations, and the lock-out of a leaf.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -36,8 +38,8 @@ pub struct InvitationDraft {
     /// these keys. A name that has had a scope keeps it without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub read: Vec<String>,
-    /// The prefixes that a leaf receives and writes, such as `shops/{name}/`. They are fixed for
-    /// its name.
+    /// The prefixes that a leaf receives and writes, such as `shops/{name}/`. Its name
+    /// never loses one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub write: Vec<String>,
 }
@@ -57,6 +59,40 @@ pub struct LeafScope {
 pub struct ScopeBody {
     /// All prefixes that the leaf receives from now on, besides its write prefixes.
     pub read: Vec<String>,
+}
+
+/// Write prefixes for leaves with a scope. Give either `leaf` or `all`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WritePrefixesBody {
+    /// The prefixes to add, such as `points/{name}/`. They can never be removed.
+    pub write: Vec<String>,
+    /// The name of the leaf.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaf: Option<String>,
+    /// True for all leaves that have a scope and are not locked out.
+    #[serde(default)]
+    pub all: bool,
+    /// True if a prefix may overlap a write prefix of another leaf.
+    #[serde(default)]
+    pub shared: bool,
+    /// True to get the report, and change nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The result of adding write prefixes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WritePrefixesReport {
+    /// The new prefixes of each leaf, by its name. A leaf that had them all has an empty list.
+    pub added: BTreeMap<String, Vec<String>>,
+    /// The ids of the limited access tokens that write in these leaves, but not in a new prefix,
+    /// each with its name.
+    pub tokens: BTreeMap<String, String>,
+    /// The ids of the open invitations whose leaves will not get the prefixes.
+    pub invitations: Vec<String>,
+    /// Possible mistakes in the prefixes.
+    pub warnings: Vec<String>,
 }
 
 impl InvitationDraft {

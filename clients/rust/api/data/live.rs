@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 /// A changed entity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "the JSON has these flags")]
-pub struct Change {
+#[schema(bound = "")]
+pub struct Change<V = Value> {
     /// The collection: `contacts`, `counters`, `kv`, `maps`, `sets` or `topics`.
     pub collection: String,
     /// The key of the entity.
@@ -34,9 +35,9 @@ pub struct Change {
     pub conflicts: Option<u64>,
     /// The current value. It is missing if the entity is deleted or has left, or if the value is
     /// too large for an event or for `max_value_bytes`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
-    pub value: Option<Value>,
+    pub value: Option<V>,
     /// In `/v1/changes`: true if no page can have the value, because merged edits have made it too
     /// large. Remove some fields of the map. Otherwise it is missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -45,6 +46,23 @@ pub struct Change {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub clock: Option<Box<EntityClock>>,
+    /// Only in `/v1/watch` with `shares`: the user's access to the folder `key` has changed. Such
+    /// an event names no entity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub access: Option<FolderAccess>,
+}
+
+/// What a user may do in a folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum FolderAccess {
+    /// Nothing. The folder may also not exist.
+    Denied,
+    /// Read all of it.
+    Read,
+    /// Read and write all of it.
+    Write,
 }
 
 /// The writes to an entity that a node has. It shows which of two values is newer.
@@ -72,10 +90,10 @@ pub struct PathWrite {
     pub seq: u64,
 }
 
-impl Change {
+impl<V> Change<V> {
     /// The change of an entity that now has `value`, or that was deleted.
     #[must_use]
-    pub fn new(collection: &str, key: &str, value: Option<Value>) -> Self {
+    pub fn new(collection: &str, key: &str, value: Option<V>) -> Self {
         Self {
             collection: collection.to_owned(),
             key: key.to_owned(),
@@ -87,6 +105,7 @@ impl Change {
             value,
             too_large: false,
             clock: None,
+            access: None,
         }
     }
 
@@ -103,9 +122,11 @@ impl Change {
 
 /// A page of changes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct ChangesPage {
+#[schema(bound = "")]
+pub struct ChangesPage<V = Value> {
     /// The changed entities.
-    pub items: Vec<Change>,
+    #[schema(value_type = Vec<Change>)]
+    pub items: Vec<Change<V>>,
     /// The same as `token` if there are more changes; otherwise null.
     #[schema(required)]
     pub next: Option<String>,
@@ -115,4 +136,9 @@ pub struct ChangesPage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub awaited: Option<String>,
+    /// Only with `shares`: what the user may do under `prefix`. With `denied`, the page has no
+    /// items, and `token` is the position of the denial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub access: Option<FolderAccess>,
 }

@@ -8,12 +8,13 @@ use crate::SchemaError;
 
 /// A map, as lists and changes show it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct MapEntry {
+#[schema(bound = "")]
+pub struct MapEntry<F = Map<String, Value>> {
     /// The key.
     pub key: String,
     /// The fields.
     #[schema(value_type = Object)]
-    pub fields: Map<String, Value>,
+    pub fields: F,
     /// The number of conflicts.
     pub conflicts: u64,
     /// The ways in which the map breaks its schemas. Only lists have them.

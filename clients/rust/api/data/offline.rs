@@ -52,6 +52,10 @@ pub struct EditOptions {
     /// The id of an earlier edit of the item, which the node must have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follows: Option<String>,
+    /// The id of the client's first edit that the person saw beside `version`. Without it, all
+    /// earlier edits of the client count as seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub own_since: Option<String>,
     /// The client's estimate of `at` by the clocks of the nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Value>,
@@ -62,13 +66,14 @@ pub struct EditOptions {
 
 impl EditOptions {
     /// The names of the fields in JSON.
-    pub const NAMES: [&str; 8] = [
+    pub const NAMES: [&str; 9] = [
         "id",
         "at",
         "version",
         "creates",
         "base",
         "follows",
+        "own_since",
         "not_after",
         "group",
     ];

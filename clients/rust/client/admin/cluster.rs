@@ -5,7 +5,7 @@ use std::time::Duration;
 use grapevine_api::{
     ClusterLayout, ClusterStatus, Hint, InvitationDraft, InvitationInfo, KeyLocation, LeafScope,
     LockOutReport, NewInvitation, RebalanceBody, RebalancePlan, RotationBody, RotationProgress,
-    ScopeBody,
+    ScopeBody, WritePrefixesBody, WritePrefixesReport,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -128,16 +128,27 @@ impl Cluster<'_> {
         self.0.send(Call::delete(path)).await.map(drop)
     }
 
-    /// Waits until all members have the writes that were made before the call, for at most `wait`
-    /// (up to 60 s). It also waits for members that are not alive.
+    /// Waits until all members have the writes that were made before the call, as `grapevine
+    /// cluster wait` does. It also waits for members that are not alive. `timeout` can be up to
+    /// 60 s.
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// [`NotConverged`](crate::ProblemKind::NotConverged) if the time is not enough.
+    /// [`NotConverged`](crate::ProblemKind::NotConverged) after `timeout`; it names the members.
     /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn wait(&self, timeout: Duration) -> Result<()> {
+        self.0.send(convergence_call(timeout)).await.map(drop)
+    }
+
+    /// Like [`Self::wait`], but a timeout is no error: the result says which members differ.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn converged(&self, wait: Duration) -> Result<Convergence> {
-        self.compare(wait, None).await
+        self.compare(convergence_call(wait)).await
     }
 
     /// Like [`Self::converged`], but waits only for the live members. The others may have writes
@@ -146,17 +157,13 @@ impl Cluster<'_> {
     /// Cancel safe.
     ///
     /// # Errors
-    /// [`NotConverged`](crate::ProblemKind::NotConverged) if the time is not enough.
-    /// Also the [common errors](crate::ClientError#common-errors).
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn live_converged(&self, wait: Duration) -> Result<Convergence> {
-        self.compare(wait, Some("true")).await
+        self.compare(convergence_call(wait).parameter("live", "true"))
+            .await
     }
 
-    async fn compare(&self, wait: Duration, live: Option<&str>) -> Result<Convergence> {
-        let mut call = Call::get("/v1/cluster/convergence")
-            .parameter("wait", format!("{}ms", wait.as_millis()))
-            .optional("live", live);
-        call.timeout = Some(wait + WAIT_MARGIN);
+    async fn compare(&self, call: Call) -> Result<Convergence> {
         let body: Value = match self.0.send(call).await {
             Ok(response) => response.json()?,
             Err(ClientError::Problem(problem))
@@ -242,6 +249,22 @@ impl Cluster<'_> {
         self.0.send(call).await?.json()
     }
 
+    /// Adds write prefixes to one leaf with a scope, or to all. They can never be removed.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if no leaf with a scope has this name.
+    /// [`Conflict`](crate::ProblemKind::Conflict) if a prefix overlaps that of another leaf, or a
+    /// node runs 0.6.0. Also the [common errors](crate::ClientError#common-errors).
+    pub async fn add_write_prefixes(
+        &self,
+        body: &WritePrefixesBody,
+    ) -> Result<WritePrefixesReport> {
+        let call = Call::post("/v1/cluster/scopes").json(body)?;
+        self.0.send(call).await?.json()
+    }
+
     /// Removes a leaf, alive or not, and revokes its key, its invitation and its access tokens.
     /// `leaf` is its name, its replica id or its key.
     ///
@@ -257,6 +280,20 @@ impl Cluster<'_> {
         self.0.send(call).await?.json()
     }
 
+    /// Closes the leaf `name`: it refuses writes, sends its last ones, and is then locked out.
+    ///
+    /// If cancelled, the leaf may still leave, and keep its key.
+    ///
+    /// # Errors
+    /// [`NotConverged`](crate::ProblemKind::NotConverged) if the leaf has not confirmed that within
+    /// `wait`. Nothing has ended then. Also the [common errors](crate::ClientError#common-errors).
+    pub async fn close_leaf(&self, name: &str, wait: Duration) -> Result<LockOutReport> {
+        let path = format!("/v1/cluster/members/{}", escaped(name));
+        let call = Call::delete(path).parameter("revoke", "true");
+        let call = call.parameter("wait", format!("{}ms", wait.as_millis()));
+        self.0.send(call.timeout(wait + WAIT_MARGIN)).await?.json()
+    }
+
     /// Removes the member with the replica id `replica` from the member list, because it will not
     /// come back.
     ///
@@ -270,4 +307,10 @@ impl Cluster<'_> {
         let path = format!("/v1/cluster/members/{}", escaped(replica));
         self.0.send(Call::delete(path)).await.map(drop)
     }
+}
+
+fn convergence_call(wait: Duration) -> Call {
+    Call::get("/v1/cluster/convergence")
+        .parameter("wait", format!("{}ms", wait.as_millis()))
+        .timeout(wait + WAIT_MARGIN)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{Corrections, Generation, lifetimes::Lifetimes, slot::Slot};
-use crate::raw::{Cell, Dot, Observation, Origin, Seq, Value, raw_bytes};
+use crate::raw::{Dot, Observation, Origin, Seq, raw_bytes};
 
 /// The approximate size of an entry of a slot or a cancellation.
 const ENTRY_BYTES: usize = 48;
@@ -96,23 +96,6 @@ pub(crate) struct Cancellation {
     pub(crate) observation: Observation,
     /// The fields in which `observation` is cancelled. `None` stands for all fields.
     pub(crate) fields: BTreeSet<Option<String>>,
-}
-
-impl Cell {
-    /// If this is the slot of a replica for which `is_exempt` is false, returns a slot that cancels
-    /// the same increments, and has none itself.
-    #[must_use]
-    pub fn without_increments(&self, is_exempt: impl Fn(Origin) -> bool) -> Option<Value> {
-        let Value::Part(mut part) = self.value.clone() else {
-            return None;
-        };
-        let (Content::Slot(slot) | Content::EditSlot(slot)) = &mut part.0 else {
-            return None;
-        };
-        slot.runs.clear();
-        let is_kept = slot.owner == Origin::EXTERNAL || is_exempt(slot.owner);
-        (!is_kept).then_some(Value::Part(part))
-    }
 }
 
 impl Part {

@@ -4,7 +4,7 @@
 //! not expire earlier. So a *protecting* write cancels no creation, and chooses no deadline.
 
 use super::{
-    Content, Deadline, OrMapView, OrMapWrite, Part,
+    Content, Deadline, Generation, OrMapView, OrMapWrite, Part,
     keys::{field_name, lifetimes_key},
     masks::cancelled_path,
 };
@@ -33,6 +33,15 @@ impl<'a> OrMapWrite<'a> {
             .map(|entry| entry.generation)
             .or_else(|| self.map.generations().max());
         self.edit()
+    }
+
+    /// Makes the data of this write live as long as any other data of the map. Returns true if it
+    /// would have expired earlier.
+    pub fn outlive_others(&mut self) -> bool {
+        let own = self.generation;
+        self.generation = own.max(self.map.generations().max());
+        let deadline = |generation: Option<Generation>| generation.map(|of| of.deadline);
+        deadline(own) < deadline(self.generation)
     }
 
     /// Cancels the observed data of all fields but the `protected` ones.

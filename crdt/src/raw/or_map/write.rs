@@ -13,8 +13,8 @@ use super::{
     slot::Slot,
 };
 use crate::raw::{
-    CausalContext, Cell, Dot, Field, FieldCell, FieldKey, FieldOutcome, HiddenValues, Observation,
-    OfflineWrite, Origin, Rank, Timestamp, Value,
+    CausalContext, Cell, Dot, EDIT_MARKER_PREFIX, Field, FieldCell, FieldKey, FieldOutcome,
+    HiddenValues, Observation, OfflineWrite, Origin, Rank, Timestamp, Value,
 };
 
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
@@ -112,8 +112,25 @@ impl<'a> OrMapWrite<'a> {
     /// Returns the generation that a client had read, unless the client has deleted the map since.
     fn generation_read(&self, observation: &Observation) -> Option<Generation> {
         let mut markers = self.map.entity.cells_of(&cleared_key());
-        let has_cleared = markers.any(|marker| observation.is_own(marker.dot));
+        // Two nodes can apply one deletion. If the client has read one copy, it has observed the
+        // other too. But that deletion is from before the reading, and has not ended what was read.
+        let has_cleared = markers.any(|marker| {
+            observation.is_own(marker.dot) && !self.has_read_duplicate(observation, marker.dot)
+        });
         observation.generation.filter(|_| !has_cleared)
+    }
+
+    /// Returns true if the client has read another write of the offline edit that `dot` applied.
+    fn has_read_duplicate(&self, observation: &Observation, dot: Dot) -> bool {
+        let is_marker = |name: &str| name.starts_with(EDIT_MARKER_PREFIX);
+        let mut fields = self.map.entity.concurrent_fields().into_iter();
+        fields.any(|(key, field)| {
+            key.attribute().is_some_and(is_marker)
+                && field.cells().any(|cell| cell.dot == dot)
+                && field
+                    .cells()
+                    .any(|cell| observation.has_read_write(cell.dot))
+        })
     }
 
     /// Returns true if the map that an offline client had read had expired before its edit.

@@ -1,27 +1,35 @@
 //! `grapevine map export`: writes the maps under a prefix to a file.
 
 use std::{
-    collections::BTreeSet,
-    io::{self, BufReader, BufWriter, Seek as _, Write},
+    io::{self, BufWriter, Write},
     path::PathBuf,
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::Args;
 use grapevine_client::{Client, Fields, MapQuery};
 use indicatif::ProgressBar;
 use serde_json::Value;
 
-use super::format::{Format, KEY_COLUMN, cell_text};
+use super::{
+    cell::{localized_text, write_row},
+    format::{BYTE_ORDER_MARK, CsvArgs, Format},
+    key::{KEY_COLUMN, to_file},
+    spool::{MAX_RARE_COLUMNS, Spool},
+};
 use crate::{
     data::filter::WhereArgs,
-    terminal::{Destination, ReaderGone, printable, progress},
+    terminal::{Destination, Exit, ReaderGone, counted, failure::INCOMPLETE, progress},
 };
 
 /// Write maps to a CSV or JSON file
 ///
 /// JSON keeps each value as it is. CSV has no types: a null is an empty cell, and an array or an
-/// object is its JSON text.
+/// object is its JSON text. A text that a spreadsheet would run gets an apostrophe, which the
+/// import removes.
+///
+/// A record that does not fit into a CSV table is named and left out. The file has all other
+/// records, and the exit code is then 5.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine map export shops.csv --prefix shops/ --key id")]
 pub(crate) struct Export {
@@ -38,6 +46,11 @@ pub(crate) struct Export {
     #[arg(long)]
     format: Option<Format>,
     #[command(flatten)]
+    csv: CsvArgs,
+    /// Begin a CSV file with a byte order mark, which tells Excel that it is UTF-8
+    #[arg(long)]
+    bom: bool,
+    #[command(flatten)]
     filter: WhereArgs,
 }
 
@@ -48,6 +61,11 @@ impl Export {
             !self.file.to_string_lossy().ends_with('/'),
             "the argument is the file to write; for a prefix, use --prefix"
         );
+        let format = self.csv.format(self.format, &self.file)?;
+        ensure!(
+            !self.bom || format == Some(Format::Csv),
+            "--bom is only for CSV"
+        );
         let mut destination = Destination::create(&self.file)?;
         // The records may appear on the same terminal.
         let bar = if destination.is_stdout() {
@@ -56,23 +74,43 @@ impl Export {
             progress::counting("exporting")
         };
         let result = self
-            .write(client, &bar, &mut BufWriter::new(destination.file()))
+            .write(
+                client,
+                format,
+                &bar,
+                &mut BufWriter::new(destination.file()),
+            )
             .await;
-        result.map_err(|error| match error.downcast_ref().map(io::Error::kind) {
+        let left_out = result.map_err(|error| match error.downcast_ref().map(io::Error::kind) {
             Some(io::ErrorKind::BrokenPipe) if destination.is_stdout() => ReaderGone.into(),
             _ => error,
         })?;
-        destination.finish()
+        destination.finish()?;
+        bar.finish_and_clear();
+        if bar.position() == 0 {
+            eprintln!("grapevine: warning: no record matches, so the export is empty");
+        }
+        if left_out > 0 {
+            eprintln!(
+                "grapevine: {} left out; to get all records, export as JSON",
+                counted(left_out, "record was", "records were")
+            );
+            return Err(Exit(INCOMPLETE).into());
+        }
+        Ok(())
     }
 
+    /// Returns the number of records that were left out.
     async fn write(
         &self,
         client: &Client,
+        format: Option<Format>,
         bar: &ProgressBar,
         out: &mut dyn Write,
-    ) -> anyhow::Result<()> {
-        match self.format.or(Format::from_extension(&self.file)) {
-            Some(Format::Csv) => self.write_table(client, bar, out).await?,
+    ) -> anyhow::Result<u64> {
+        let mut left_out = 0;
+        match format {
+            Some(Format::Csv) => left_out = self.write_table(client, bar, out).await?,
             Some(Format::Json) => {
                 write!(out, "[")?;
                 let mut separator = "";
@@ -89,34 +127,51 @@ impl Export {
                 self.for_each(client, bar, &mut write_line).await?;
             }
         }
-        Ok(out.flush()?)
+        out.flush()?;
+        Ok(left_out)
     }
 
-    /// The header needs the fields of all records, so these wait in a temporary file.
     async fn write_table(
         &self,
         client: &Client,
         bar: &ProgressBar,
         out: &mut dyn Write,
-    ) -> anyhow::Result<()> {
-        let file = tempfile::tempfile().context("cannot create a temporary file; set TMPDIR")?;
-        let mut buffer = BufWriter::new(&file);
-        let mut names = BTreeSet::new();
-        self.for_each(client, bar, &mut |record| {
-            names.extend(record.keys().filter(|name| **name != self.key).cloned());
-            writeln!(buffer, "{}", Value::Object(record))
-        })
-        .await?;
-        buffer.rewind()?;
-        let columns: Vec<_> = [&self.key].into_iter().chain(&names).collect();
-        let mut table = csv::Writer::from_writer(out);
-        table.write_record(&columns).map_err(io_error)?;
-        for record in serde_json::Deserializer::from_reader(BufReader::new(&file)).into_iter() {
-            let record: Value = record?;
-            let cells = columns.iter().map(|name| cell_text(&record[name]));
-            table.write_record(cells).map_err(io_error)?;
+    ) -> anyhow::Result<u64> {
+        let mut spool = Spool::new()?;
+        self.for_each(client, bar, &mut |record| spool.push(&record))
+            .await?;
+        let names = spool.columns()?;
+        let others = names.iter().filter(|name| **name != self.key);
+        let columns: Vec<_> = [&self.key].into_iter().chain(others).collect();
+        let delimiter = self.csv.delimiter(&self.file);
+        let to_text = |value: &Value| localized_text(value, self.csv.decimal_sign());
+        if self.bom {
+            out.write_all(BYTE_ORDER_MARK)?;
         }
-        Ok(table.flush()?)
+        write_row(out, delimiter, columns.iter())?;
+        let mut left_out = 0;
+        let mut records = spool.reader()?;
+        while let Some((_, record)) = records.read()? {
+            let text = |name: &String| record.get(name).map(to_text).unwrap_or_default();
+            let id = text(&self.key);
+            let is_blank = |name: &String| name == KEY_COLUMN || text(name).is_empty();
+            let reason = if id.is_empty() {
+                // An import reads an empty cell as a row without a key.
+                "its whole key is the prefix".to_owned()
+            } else if record.keys().all(is_blank) {
+                // An import would find no field, and a map needs one.
+                "all its fields are empty or null".to_owned()
+            } else if record.keys().all(|name| names.contains(name)) {
+                write_row(out, delimiter, columns.iter().copied().map(text))?;
+                continue;
+            } else {
+                format!("a table has at most {MAX_RARE_COLUMNS} columns that few records use")
+            };
+            left_out += 1;
+            let key = format!("{}{id}", self.prefix);
+            bar.suspend(|| eprintln!("grapevine: left out {key:?}, because {reason}"));
+        }
+        Ok(left_out)
     }
 
     /// Passes each record to `write`, with its key in a field.
@@ -131,25 +186,11 @@ impl Export {
             ..MapQuery::default()
         };
         let mut maps = client.maps().find(&self.prefix, &query);
-        while let Some(mut map) = maps.next().await? {
+        while let Some(map) = maps.next().await? {
             let id = map.key.strip_prefix(&self.prefix).unwrap_or(&map.key);
-            ensure!(
-                cell_text(map.fields.entry(&self.key).or_insert(id.into())) == id,
-                "the field {} of {} is not its key; choose another --key or --prefix",
-                self.key,
-                printable(&map.key)
-            );
-            write(map.fields)?;
+            write(to_file(&self.key, id, map.fields))?;
             bar.inc(1);
         }
         Ok(())
-    }
-}
-
-/// Unlike `io::Error::from`, it keeps the kind of the error.
-fn io_error(error: csv::Error) -> io::Error {
-    match error.kind() {
-        csv::ErrorKind::Io(cause) => io::Error::new(cause.kind(), error),
-        _ => error.into(),
     }
 }

@@ -2,18 +2,22 @@
 //!
 //! The key of a record follows from the file alone, so a second import replaces the same maps.
 
-use std::{collections::HashMap, io, mem, path::PathBuf};
+use std::{io, mem, path::PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use grapevine_client::{Client, ClientError, Condition, Fields, MAX_BATCH, WriteResult};
-use grapevine_model::{Collection, EntityId, map::escape_fields, short_hash};
+use grapevine_model::map::escape_fields;
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use super::{
-    format::{Format, KEY_COLUMN, cell_text},
-    reader::RecordReader,
+    cell::CellType,
+    column::parse_type_flag,
+    format::{CsvArgs, Format},
+    key::KeyAssigner,
+    reader::{Parser, RecordReader},
+    schema_types::Schema,
 };
 use crate::terminal::{Output, counted, input::Input, printable, progress};
 
@@ -22,11 +26,13 @@ const BATCH_BYTES: usize = 512 * 1_024;
 
 /// Store each record of a CSV or JSON file as a map
 ///
-/// A record replaces the map with its key, so a second import makes no duplicates. The output names
-/// each refused row. The other rows are stored, and the exit code is then 1.
+/// A record replaces the map with its key. A row without a key gets a hash of its content, so a
+/// changed row becomes a second record. The output names each refused row. The other rows are
+/// stored, and the exit code is then 1.
 ///
-/// In CSV, an empty cell is a missing field. A column has numbers, booleans, arrays or objects if
-/// all its cells are such JSON, and otherwise text. So a postcode 01067 stays a text.
+/// In CSV, an empty cell is a missing field. The type of a column comes from --type, or else from
+/// the schema. Without both, a column has numbers, booleans or JSON if all its cells are such
+/// values, and otherwise text. A number never loses digits, so a postcode 01067 stays a text.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine map import shops.csv --prefix shops/ --key id")]
 pub(crate) struct Import {
@@ -41,9 +47,14 @@ pub(crate) struct Import {
     /// File format [default: from the file extension, or else from the content]
     #[arg(long)]
     format: Option<Format>,
-    /// Read this CSV column as text, also if it has only numbers; may be repeated
-    #[arg(long, value_name = "COLUMN")]
-    text: Vec<String>,
+    #[command(flatten)]
+    csv: CsvArgs,
+    /// Type of a CSV column: text, number, boolean or json, as in zip=text; may be repeated
+    #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = parse_type_flag)]
+    types: Vec<(String, CellType)>,
+    /// Store nothing; show the types, and count the records that would be replaced
+    #[arg(long)]
+    dry_run: bool,
 }
 
 struct Record {
@@ -56,32 +67,25 @@ type Batch = Vec<(u64, anyhow::Result<Record>)>;
 
 impl Import {
     pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
-        let input = Input::new(&self.file, |stream| {
-            io::copy(stream, &mut io::sink())?;
-            Ok(())
-        });
-        let reader = RecordReader {
-            input: input.await?,
-            format: self.format.or(Format::from_extension(&self.file)),
-            key_column: self.key.clone(),
-            text_columns: self.text,
-        };
-        let keys = KeyAssigner {
-            prefix: self.prefix,
-            column: self.key,
-            uses: HashMap::new(),
-        };
+        let (reader, parser) = self.open(client).await?;
+        let mut keys = KeyAssigner::new(self.prefix.clone());
         let (sender, mut batches) = mpsc::channel(1);
-        let reading = spawn_blocking(move || read_batches(&reader, keys, &sender));
-        let bar = progress::counting("importing");
+        let reading = spawn_blocking(move || {
+            read_batches(&reader, &parser, &mut keys, &sender).map(|()| keys)
+        });
+        let bar = progress::counting(if self.dry_run { "reading" } else { "importing" });
         let mut refused = 0_u64;
         while let Some(batch) = batches.recv().await {
-            let refusals = store(client, &batch).await.with_context(|| {
-                format!(
-                    "the import stopped at row {}; it is safe to run it again",
-                    batch[0].0
-                )
-            })?;
+            let refusals = if self.dry_run {
+                unreadable_rows(&batch)
+            } else {
+                store(client, &batch).await.with_context(|| {
+                    format!(
+                        "the import stopped at row {}; it is safe to run it again",
+                        batch[0].0
+                    )
+                })?
+            };
             for (row, reason) in refusals {
                 refused += 1;
                 let text = format!("row {row}: {}", printable(&reason));
@@ -94,13 +98,24 @@ impl Import {
         }
         let imported = bar.position() - refused;
         bar.finish_and_clear();
-        let text = format!(
-            "{} imported, {refused} refused",
-            counted(imported, "record", "records")
-        );
-        output.emit_text(&json!({ "imported": imported, "refused": refused }), &text)?;
-        output.flush()?;
-        reading.await??;
+        let records = counted(imported, "record", "records");
+        if self.dry_run {
+            let replaced = count_replaced(client, &self.prefix, &reading.await??).await?;
+            let text = format!(
+                "{records} would be imported, {replaced} replaced, {refused} refused; nothing was \
+                 stored"
+            );
+            let result = json!({
+                "imported": imported, "replaced": replaced, "refused": refused, "dry_run": true,
+            });
+            output.emit_text(&result, &text)?;
+            output.flush()?;
+        } else {
+            let text = format!("{records} imported, {refused} refused");
+            output.emit_text(&json!({ "imported": imported, "refused": refused }), &text)?;
+            output.flush()?;
+            reading.await??;
+        }
         ensure!(
             refused == 0,
             "{} refused",
@@ -108,20 +123,67 @@ impl Import {
         );
         Ok(())
     }
+
+    /// Checks the file, and tells the user how it is read.
+    async fn open(&self, client: &Client) -> anyhow::Result<(RecordReader, Parser)> {
+        let format = self.csv.format(self.format, &self.file)?;
+        let input = Input::new(&self.file, |stream| {
+            io::copy(stream, &mut io::sink())?;
+            Ok(())
+        });
+        let reader = RecordReader {
+            input: input.await?,
+            format,
+            delimiter: self.csv.delimiter(&self.file),
+            decimal_sign: self.csv.decimal_sign(),
+            prefix: self.prefix.clone(),
+            key: self.key.clone(),
+            types: self.types.clone(),
+            schemas: Schema::list(client).await?,
+        };
+        let (result, reader) = spawn_blocking(move || (reader.survey(), reader)).await?;
+        let (parser, survey) =
+            result.with_context(|| format!("cannot read {}", reader.input.name))?;
+        for line in survey.into_lines() {
+            eprintln!("grapevine: {}", printable(&line));
+        }
+        Ok((reader, parser))
+    }
+}
+
+/// Counts the stored maps that have a key of the file.
+async fn count_replaced(client: &Client, prefix: &str, keys: &KeyAssigner) -> anyhow::Result<u64> {
+    let mut maps = client.maps().list(prefix);
+    let mut count = 0;
+    while let Some(map) = maps.next().await? {
+        count += u64::from(keys.has_assigned(&map.key));
+    }
+    Ok(count)
+}
+
+fn unreadable_rows(batch: &Batch) -> Vec<(u64, String)> {
+    let errors = batch
+        .iter()
+        .filter_map(|(row, record)| Some((*row, format!("{:#}", record.as_ref().err()?))));
+    errors.collect()
 }
 
 fn read_batches(
     reader: &RecordReader,
-    mut keys: KeyAssigner,
+    parser: &Parser,
+    keys: &mut KeyAssigner,
     sender: &mpsc::Sender<Batch>,
 ) -> anyhow::Result<()> {
     let mut batch = Batch::new();
     let mut bytes = 0;
-    let result = reader.read(&mut |row| {
-        batch.push((
-            row.number,
-            row.fields.and_then(|fields| keys.assign(fields)),
-        ));
+    let result = reader.read(parser, &mut |row| {
+        let record = row.record.and_then(|(id, fields)| {
+            Ok(Record {
+                key: keys.assign(id)?,
+                fields: escape_fields(fields),
+            })
+        });
+        batch.push((row.number, record));
         bytes += row.bytes;
         if batch.len() == MAX_BATCH || bytes >= BATCH_BYTES {
             bytes = 0;
@@ -174,54 +236,4 @@ fn has_status(error: &ClientError, statuses: &[u16]) -> bool {
     error
         .problem()
         .is_some_and(|problem| statuses.contains(&problem.status))
-}
-
-/// Gives each record a key that no other record of the file has.
-struct KeyAssigner {
-    prefix: String,
-    column: Option<String>,
-    /// The number of rows with each key, by its hash.
-    uses: HashMap<u128, u64>,
-}
-
-impl KeyAssigner {
-    fn assign(&mut self, mut fields: Fields) -> anyhow::Result<Record> {
-        let column = self.column.as_deref().unwrap_or(KEY_COLUMN);
-        let value = if column == KEY_COLUMN {
-            fields.remove(column)
-        } else {
-            fields.get(column).cloned()
-        };
-        let id = match value {
-            Some(Value::String(text)) if !text.is_empty() => text,
-            Some(Value::Number(number)) => number.to_string(),
-            // Equal rows are different records, such as two sales of the same thing.
-            None if self.column.is_none() => {
-                // A new row can change the type of a column, which must not change the keys.
-                let texts: Vec<_> = fields
-                    .iter()
-                    .map(|(name, value)| (name, cell_text(value)))
-                    .collect();
-                let hash = short_hash(&serde_json::to_vec(&texts)?);
-                format!("{hash:032x}-{}", self.count_use(hash))
-            }
-            _ => bail!("the key {column} must be a text or a number, and not empty"),
-        };
-        let key = format!("{}{id}", self.prefix);
-        EntityId::new(Collection::Maps, key.as_str())?;
-        ensure!(
-            self.count_use(short_hash(key.as_bytes())) == 1,
-            "an earlier row has the key {key}"
-        );
-        Ok(Record {
-            key,
-            fields: escape_fields(fields),
-        })
-    }
-
-    fn count_use(&mut self, hash: u128) -> u64 {
-        let uses = self.uses.entry(hash).or_default();
-        *uses += 1;
-        *uses
-    }
 }

@@ -4,11 +4,10 @@ use std::{
     collections::BTreeSet,
     fmt,
     fs::File,
-    io::{BufRead as _, BufReader, Read},
+    io::{BufRead as _, BufReader},
 };
 
 use anyhow::{Context as _, bail, ensure};
-use csv::{ReaderBuilder, StringRecord};
 use grapevine_client::Fields;
 use grapevine_model::check_exact_json;
 use serde::{
@@ -17,13 +16,17 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
-use super::format::{Format, KEY_COLUMN};
-use crate::terminal::{input::Input, printable};
+use super::{
+    cell::CellType,
+    format::{BYTE_ORDER_MARK, DecimalSign, Format},
+    key::{KEY_COLUMN, RowId, field_name, from_file},
+    schema_types::Schema,
+    table::Table,
+};
+use crate::terminal::{counted, input::Input};
 
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-/// The CSV parser accepts a quotation mark that is never closed. A line after the file then becomes
-/// a part of that cell, which shows the mistake.
-const END_LINE: &[u8] = b"\n\0";
+/// Maximum number of warnings about the names of fields.
+const MAX_NAME_WARNINGS: usize = 20;
 
 /// One record of a file.
 pub(super) struct Row {
@@ -31,45 +34,118 @@ pub(super) struct Row {
     pub(super) number: u64,
     /// The size in the file.
     pub(super) bytes: usize,
-    /// The fields, or why they cannot be read.
-    pub(super) fields: anyhow::Result<Fields>,
+    /// The key and the fields, or why they cannot be read.
+    pub(super) record: anyhow::Result<(RowId, Fields)>,
 }
 
 /// Gets each row. An error ends the reading.
-type Consumer<'a> = &'a mut dyn FnMut(Row) -> anyhow::Result<()>;
+pub(super) type Consumer<'a> = &'a mut dyn FnMut(Row) -> anyhow::Result<()>;
 
-/// A file, and how to read it.
+/// What the first reading of a file finds, before anything is stored.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// Lines for the user about the columns.
+    pub(super) notes: Vec<String>,
+    pub(super) rows_without_key: u64,
+    /// The names of fields that no filter can name.
+    unreachable_names: BTreeSet<String>,
+}
+
+impl Survey {
+    pub(super) fn add_name(&mut self, column: &str) {
+        let is_unreachable = field_name(column).is_empty() || column.contains('.');
+        if is_unreachable && self.unreachable_names.len() < MAX_NAME_WARNINGS {
+            self.unreachable_names.insert(column.to_owned());
+        }
+    }
+
+    /// Returns all that the user should know.
+    pub(super) fn into_lines(self) -> Vec<String> {
+        let mut lines = self.notes;
+        lines.extend(self.unreachable_names.iter().map(|name| {
+            format!(
+                "warning: filters cannot name the column {name:?}, because they need a name \
+                 without dots; rename it"
+            )
+        }));
+        if self.rows_without_key > 0 {
+            lines.push(format!(
+                "warning: {} no key, so a hash of the content is the key. If you change such a \
+                 row and import it again, you get a second record. To avoid that, use --key",
+                counted(self.rows_without_key, "row has", "rows have")
+            ));
+        }
+        lines
+    }
+}
+
+/// A format, with all that is needed to read it.
+pub(super) enum Parser {
+    Csv(Table),
+    Json,
+    Jsonl,
+}
+
+/// A file, and how to read it. Its methods block.
 pub(super) struct RecordReader {
     pub(super) input: Input,
     /// Without it, the first character decides.
     pub(super) format: Option<Format>,
-    /// The column of a table that has the keys.
-    pub(super) key_column: Option<String>,
-    /// The columns of a table that have text, whatever it looks like.
-    pub(super) text_columns: Vec<String>,
+    pub(super) delimiter: u8,
+    pub(super) decimal_sign: DecimalSign,
+    pub(super) prefix: String,
+    /// The value of `--key`.
+    pub(super) key: Option<String>,
+    /// The values of `--type`.
+    pub(super) types: Vec<(String, CellType)>,
+    /// `None` if the access token may not read them.
+    pub(super) schemas: Option<Vec<Schema>>,
 }
 
 impl RecordReader {
-    /// Passes all rows to `consume`. It blocks.
-    pub(super) fn read(&self, consume: Consumer<'_>) -> anyhow::Result<()> {
-        let mut file = self.open()?;
-        let detected = match file.fill_buf()?.trim_ascii_start().first() {
+    /// Reads the whole file once. So a damaged file is refused before a part of it is stored.
+    pub(super) fn survey(&self) -> anyhow::Result<(Parser, Survey)> {
+        let detected = match self.open()?.fill_buf()?.trim_ascii_start().first() {
             Some(b'[') => Format::Json,
             Some(b'{') => Format::Jsonl,
             _ => Format::Csv,
         };
-        match self.format.unwrap_or(detected) {
-            Format::Csv => self.read_table(consume)?,
-            Format::Json => {
-                let mut json = serde_json::Deserializer::from_reader(file);
-                json.deserialize_seq(ArrayVisitor(consume))?;
+        let mut survey = Survey::default();
+        let parser = match self.format.unwrap_or(detected) {
+            Format::Csv => return Ok((Parser::Csv(Table::survey(self, &mut survey)?), survey)),
+            Format::Json => Parser::Json,
+            Format::Jsonl => Parser::Jsonl,
+        };
+        ensure!(
+            self.types.is_empty(),
+            "--type is only for CSV, because JSON has its own types"
+        );
+        self.read(&parser, &mut |row| {
+            if let Ok((id, fields)) = row.record {
+                survey.rows_without_key += u64::from(matches!(id, RowId::Hash(_)));
+                for name in fields.keys() {
+                    survey.add_name(name);
+                }
+            }
+            Ok(())
+        })?;
+        Ok((parser, survey))
+    }
+
+    /// Passes all rows to `consume`.
+    pub(super) fn read(&self, parser: &Parser, consume: Consumer<'_>) -> anyhow::Result<()> {
+        match parser {
+            Parser::Csv(table) => table.read(self, consume)?,
+            Parser::Json => {
+                let mut json = serde_json::Deserializer::from_reader(self.open()?);
+                json.deserialize_seq(ArrayVisitor(self, consume))?;
                 json.end()?;
             }
-            Format::Jsonl => {
-                for (number, line) in (1..).zip(file.split(b'\n')) {
+            Parser::Jsonl => {
+                for (number, line) in (1..).zip(self.open()?.split(b'\n')) {
                     let line = line?;
                     if !line.trim_ascii().is_empty() {
-                        consume(json_row(number, &line))?;
+                        consume(self.json_row(number, &line))?;
                     }
                 }
             }
@@ -77,7 +153,11 @@ impl RecordReader {
         Ok(())
     }
 
-    fn open(&self) -> anyhow::Result<BufReader<File>> {
+    pub(super) fn key_column(&self) -> &str {
+        self.key.as_deref().unwrap_or(KEY_COLUMN)
+    }
+
+    pub(super) fn open(&self) -> anyhow::Result<BufReader<File>> {
         let mut file = self.input.open()?;
         if file.fill_buf()?.starts_with(BYTE_ORDER_MARK) {
             file.consume(BYTE_ORDER_MARK.len());
@@ -85,121 +165,16 @@ impl RecordReader {
         Ok(file)
     }
 
-    /// The delimiter is the one that the first line has most often. `ending` is appended.
-    fn open_table(&self, ending: &'static [u8]) -> anyhow::Result<csv::Reader<impl Read>> {
-        let mut file = self.open()?;
-        let header = file
-            .fill_buf()?
-            .split(|byte| *byte == b'\n')
-            .next()
-            .unwrap_or_default();
-        let delimiter = [b'\t', b';', b',']
-            .into_iter()
-            .max_by_key(|delimiter| header.split(|byte| byte == delimiter).count());
-        Ok(ReaderBuilder::new()
-            .delimiter(delimiter.unwrap_or(b','))
-            .flexible(true)
-            .from_reader(file.chain(ending)))
-    }
-
-    fn read_table(&self, consume: Consumer<'_>) -> anyhow::Result<()> {
-        let columns = self.columns()?;
-        for (number, cells) in (2..).zip(self.open_table(b"")?.byte_records()) {
-            let cells = cells?;
-            let bytes = cells.as_slice().len();
-            let fields = StringRecord::from_byte_record(cells)
-                .ok()
-                .context("it is not UTF-8")
-                .and_then(|cells| table_fields(&columns, &cells));
-            consume(Row {
-                number,
-                bytes,
-                fields,
-            })?;
+    fn json_row(&self, number: u64, text: &[u8]) -> Row {
+        let record = json_fields(text).and_then(|record| {
+            let id = RowId::new(self.key.as_deref(), &record)?;
+            Ok((id, from_file(self.key_column(), record)))
+        });
+        Row {
+            number,
+            bytes: text.len(),
+            record,
         }
-        Ok(())
-    }
-
-    /// Reads the whole table to find the type of each column. So `10115` is a text if another
-    /// postcode is `01067`.
-    fn columns(&self) -> anyhow::Result<Vec<Column>> {
-        let mut table = self.open_table(END_LINE)?;
-        let mut names = BTreeSet::new();
-        let mut columns = Vec::new();
-        for name in table.headers()?.iter().map(str::to_owned) {
-            ensure!(names.insert(name.clone()), "two columns are named {name:?}");
-            let is_text = name == KEY_COLUMN || self.text_columns.contains(&name);
-            columns.push(Column { name, is_text });
-        }
-        for name in self.text_columns.iter().chain(&self.key_column) {
-            ensure!(
-                names.contains(name),
-                "there is no column {}; the columns are {names:?}",
-                printable(name)
-            );
-        }
-        for (number, cells) in (2_u64..).zip(table.byte_records()) {
-            let cells = cells?;
-            ensure!(
-                !cells.as_slice().ends_with(END_LINE),
-                "a quotation mark in row {number} is never closed"
-            );
-            if cells.len() != columns.len() || cells.as_slice() == END_LINE.trim_ascii() {
-                continue;
-            }
-            for (column, cell) in columns.iter_mut().zip(&cells) {
-                if !column.is_text && !cell.is_empty() {
-                    // The keys `1.1` and `1.10` must stay different.
-                    let is_key = self.key_column.as_ref() == Some(&column.name);
-                    column.is_text =
-                        typed_value(cell).is_none_or(|value| is_key && !value.is_u64());
-                }
-            }
-        }
-        Ok(columns)
-    }
-}
-
-struct Column {
-    name: String,
-    is_text: bool,
-}
-
-/// Returns the number, boolean, null, array or object in a cell.
-fn typed_value(cell: &[u8]) -> Option<Value> {
-    let value: Value = serde_json::from_slice(cell).ok()?;
-    // `12E3` is more often the code of an article than 12,000.
-    let is_code = value.is_f64() && cell.iter().all(u8::is_ascii_alphanumeric);
-    (!value.is_string() && !is_code && check_exact_json(cell).is_ok()).then_some(value)
-}
-
-fn table_fields(columns: &[Column], cells: &StringRecord) -> anyhow::Result<Fields> {
-    ensure!(
-        cells.len() == columns.len(),
-        "it has {} cells, but the header has {}",
-        cells.len(),
-        columns.len()
-    );
-    let filled = columns
-        .iter()
-        .zip(cells)
-        .filter(|(_, cell)| !cell.is_empty());
-    let fields = filled.map(|(column, cell)| {
-        let typed = if column.is_text {
-            None
-        } else {
-            typed_value(cell.as_bytes())
-        };
-        (column.name.clone(), typed.unwrap_or_else(|| cell.into()))
-    });
-    Ok(fields.collect())
-}
-
-fn json_row(number: u64, text: &[u8]) -> Row {
-    Row {
-        number,
-        bytes: text.len(),
-        fields: json_fields(text),
     }
 }
 
@@ -212,7 +187,7 @@ fn json_fields(text: &[u8]) -> anyhow::Result<Fields> {
 }
 
 /// Passes on the items of an array while it is parsed.
-struct ArrayVisitor<'a>(Consumer<'a>);
+struct ArrayVisitor<'a>(&'a RecordReader, Consumer<'a>);
 
 impl<'de> Visitor<'de> for ArrayVisitor<'_> {
     type Value = ();
@@ -225,7 +200,8 @@ impl<'de> Visitor<'de> for ArrayVisitor<'_> {
         let mut number = 0;
         while let Some(item) = items.next_element::<Box<RawValue>>()? {
             number += 1;
-            self.0(json_row(number, item.get().as_bytes())).map_err(de::Error::custom)?;
+            let row = self.0.json_row(number, item.get().as_bytes());
+            self.1(row).map_err(de::Error::custom)?;
         }
         Ok(())
     }

@@ -11,6 +11,8 @@ use super::InvalidJwt;
 const MAX_SUBJECT_BYTES: usize = 255;
 /// The clock of the issuer may be ahead by this much. Its new tokens must still work at once.
 const MAX_CLOCK_SKEW_MS: u64 = 60_000;
+/// The key of the member names among the values. No template can name a claim without a name.
+const MEMBER_NAMES: &str = "";
 
 /// The claims that a node uses. Times are milliseconds since 1970.
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,6 +55,33 @@ impl Claims {
                 .map(|name| (name.to_owned(), values(json, name)))
                 .collect(),
         })
+    }
+
+    /// Adds the names by which a guard can list the user, such as `teams:red`.
+    pub(super) fn add_member_names(&mut self, json: &Value, claims: &[String]) {
+        let mut names = Vec::new();
+        for claim in claims {
+            let is_email = claim == "email";
+            // Many logins let a user enter any address.
+            if is_email && json["email_verified"] != true {
+                continue;
+            }
+            for mut value in values(json, claim) {
+                if is_email {
+                    // Unicode would turn the Kelvin sign into the "k" of another address.
+                    value.make_ascii_lowercase();
+                }
+                names.extend((!value.is_empty()).then(|| format!("{claim}:{value}")));
+            }
+        }
+        if !names.is_empty() {
+            self.values.insert(MEMBER_NAMES.to_owned(), names);
+        }
+    }
+
+    /// Returns the result of [`Self::add_member_names`].
+    pub(super) fn member_names(&self) -> &[String] {
+        self.values(MEMBER_NAMES)
     }
 
     /// Returns the values of a claim; none if the token lacks it.

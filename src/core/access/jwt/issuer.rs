@@ -8,7 +8,9 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_config::NodeConfig;
-use grapevine_model::{Grant, GrantDraft, GrantId, MAX_RIGHTS, Right, RightTemplate, Role, Scope};
+use grapevine_model::{
+    Grant, GrantDraft, GrantId, MAX_RIGHTS, Right, RightTemplate, Role, Scope, SharedFolders,
+};
 use grapevine_util::{codec, mutex::lock};
 use tokio::sync::{Notify, watch};
 
@@ -18,12 +20,14 @@ use super::{KeySet, claims::Claims, keys::read_header};
 const RELOAD_WAIT: Duration = Duration::from_secs(2);
 /// The maximum number of cached users and of their rights, together.
 const MAX_CACHE_WEIGHT: usize = 200_000;
+const DEFAULT_SHARE_CLAIMS: [&str; 2] = ["sub", "email"];
 
 /// A user whose JWT was verified.
 #[derive(Debug)]
 pub struct User {
     grant: Arc<Grant>,
     claims: Claims,
+    folders: Arc<SharedFolders>,
     /// The last stamp of the guard at which the user was not blocked.
     pub(crate) unblocked_at: Mutex<Option<u64>>,
 }
@@ -39,6 +43,18 @@ impl User {
     #[must_use]
     pub fn issuer(&self) -> &str {
         &self.claims.issuer
+    }
+
+    /// Returns the folders that somebody could share with the user.
+    #[must_use]
+    pub fn shared_folders(&self) -> &SharedFolders {
+        &self.folders
+    }
+
+    /// Returns the names by which the guard of a folder can list the user.
+    #[must_use]
+    pub fn member_names(&self) -> &[String] {
+        self.claims.member_names()
     }
 
     /// Returns the text that stands for the user in a ticket. It is no JWT, so it opens nothing
@@ -61,6 +77,7 @@ impl Cache {
         if self.weight >= MAX_CACHE_WEIGHT {
             *self = Self::default();
         }
+        self.weight += user.member_names().len();
         self.weight += 1 + user
             .grant
             .scope()
@@ -76,6 +93,9 @@ pub struct Issuer {
     name: String,
     audience: String,
     templates: Vec<(Role, RightTemplate)>,
+    folders: Arc<SharedFolders>,
+    /// The claims that name the members of a folder. Empty if sharing is off.
+    share_claims: Vec<String>,
     /// `None` until the keys were loaded once.
     keys: watch::Sender<Option<Arc<KeySet>>>,
     unknown_key: Notify,
@@ -95,8 +115,14 @@ impl Issuer {
             .jwt_read
             .iter()
             .map(|template| (Role::Read, template.clone()));
+        let mut share_claims = config.jwt_share_claims.clone();
+        if share_claims.is_empty() && !config.jwt_share.is_empty() {
+            share_claims = DEFAULT_SHARE_CLAIMS.map(str::to_owned).into();
+        }
         Some(Self {
             name,
+            folders: Arc::new(config.shared_folders()),
+            share_claims,
             audience: config.jwt_audience.clone()?,
             templates: write.chain(read).collect(),
             keys: watch::Sender::new(None),
@@ -173,7 +199,9 @@ impl Issuer {
             .templates
             .iter()
             .flat_map(|(_, template)| template.claims());
-        let user = self.user(Claims::read(&json, key, names, now_ms)?)?;
+        let mut claims = Claims::read(&json, key, names, now_ms)?;
+        claims.add_member_names(&json, &self.share_claims);
+        let user = self.user(claims)?;
         lock(&self.cache).insert(hash, Arc::clone(&user));
         Ok(user)
     }
@@ -212,6 +240,7 @@ impl Issuer {
         Ok(Arc::new(User {
             grant,
             claims,
+            folders: Arc::clone(&self.folders),
             unblocked_at: Mutex::default(),
         }))
     }

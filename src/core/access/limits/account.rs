@@ -16,11 +16,12 @@ use super::{
     client_id::ClientId,
     fair_semaphore::{FairPermit, FairSemaphore},
     refusals::{LimitExceeded, LimitKind, Refusals},
-    turns::{Activity, Turns},
+    turns::{Activity, SHARE, SHORT_TURN, Turns},
 };
 
-/// All writes wait for the one writer, so its turns are short.
-const WRITER_TURN: Duration = Duration::from_millis(4);
+/// The share of the writer for a user who is alone. It is not the whole, because other nodes
+/// repeat these writes, and may have other users.
+const LONE_WRITER_SHARE: f64 = 2.0 / 3.0;
 const HANDLER_TURN: Duration = Duration::from_millis(50);
 const LONG_READ_TURN: Duration = Duration::from_millis(250);
 /// Maximum number of requests of one user in the writer's queue. They can share a commit.
@@ -66,13 +67,19 @@ pub struct Account {
 
 impl Account {
     pub(super) fn new(id: ClientId, name: String, budgets: Arc<Budgets>) -> Self {
-        let turns = |length, concurrency| {
-            Turns::new(id, Arc::clone(&budgets.activity), length, concurrency)
+        let turns = |length, lone_share, concurrency| {
+            Turns::new(
+                id,
+                Arc::clone(&budgets.activity),
+                length,
+                lone_share,
+                concurrency,
+            )
         };
         Self {
-            writer: turns(WRITER_TURN, MAX_QUEUED_WRITES),
-            long_reads: turns(LONG_READ_TURN, 1),
-            handlers: turns(HANDLER_TURN, MAX_ENTITY_READS),
+            writer: turns(SHORT_TURN, LONE_WRITER_SHARE, MAX_QUEUED_WRITES),
+            long_reads: turns(LONG_READ_TURN, SHARE, 1),
+            handlers: turns(HANDLER_TURN, SHARE, MAX_ENTITY_READS),
             exclusive: tokio::sync::Mutex::default(),
             name,
             requests: AtomicU64::new(0),

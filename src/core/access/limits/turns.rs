@@ -21,16 +21,17 @@ use tokio::{
 use super::client_id::ClientId;
 
 /// A user gets a third of a thread.
-const DIVISOR: u32 = 3;
+pub(super) const SHARE: f64 = 1.0 / 3.0;
 /// A stranger gets a tenth while other users are active. Each replica repeats its writes, so with
 /// a third on each of three nodes, it would keep all their writers busy.
-const CONTENDED_DIVISOR: u32 = 10;
+const CONTENDED_SHARE: f64 = 0.1;
 /// A user counts as active for this time after its last operation.
 const ACTIVE_FOR: Duration = Duration::from_secs(2);
 /// The longest rest. The user's next request must not time out.
 const MAX_REST: Duration = Duration::from_secs(10);
-/// A rest earns at least this much work, so that a commit has more than one small write.
-const MIN_TURN: Duration = Duration::from_millis(1);
+/// The length of a turn on the writer. A rest earns this much work, because each turn ends in a
+/// sync of the disk. It is short, because all other writes wait meanwhile.
+pub(super) const SHORT_TURN: Duration = Duration::from_millis(4);
 
 /// The last operations of the users of a node.
 #[derive(Debug, Default)]
@@ -41,19 +42,15 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    /// Notes an operation of `client`, and returns the divisor of its time.
-    fn note(&mut self, client: ClientId, now: Instant) -> u32 {
+    /// Notes an operation of `client`. Returns true if another user is active.
+    fn note(&mut self, client: ClientId, now: Instant) -> bool {
         if client.is_user()
             && let Some((previous, time)) = self.last.replace((client, now))
             && previous != client
         {
             self.other_at = Some(time);
         }
-        if client.is_stranger() && self.other_at.is_some_and(|time| now < time + ACTIVE_FOR) {
-            CONTENDED_DIVISOR
-        } else {
-            DIVISOR
-        }
+        self.other_at.is_some_and(|time| now < time + ACTIVE_FOR)
     }
 }
 
@@ -62,12 +59,15 @@ impl Activity {
 struct Debt {
     work: Duration,
     updated_at: Instant,
-    divisor: u32,
+    /// The part of the time for which the user may work.
+    share: f64,
 }
 
 impl Debt {
     fn at(&self, now: Instant) -> Duration {
-        let repayment = now.saturating_duration_since(self.updated_at) / self.divisor;
+        let repayment = now
+            .saturating_duration_since(self.updated_at)
+            .mul_f64(self.share);
         self.work.saturating_sub(repayment)
     }
 }
@@ -79,6 +79,8 @@ pub struct Turns {
     activity: Arc<Mutex<Activity>>,
     /// The debt up to which the user does not wait.
     length: Duration,
+    /// The share while no other user is active.
+    lone_share: f64,
     debt: Mutex<Debt>,
     /// Keeps the order of the operations that wait for the end of a rest.
     queue: tokio::sync::Mutex<()>,
@@ -91,16 +93,18 @@ impl Turns {
         client: ClientId,
         activity: Arc<Mutex<Activity>>,
         length: Duration,
+        lone_share: f64,
         concurrency: usize,
     ) -> Self {
         Self {
             client,
             activity,
             length,
+            lone_share,
             debt: Mutex::new(Debt {
                 work: Duration::ZERO,
                 updated_at: Instant::now(),
-                divisor: DIVISOR,
+                share: SHARE,
             }),
             queue: tokio::sync::Mutex::default(),
             permits: Arc::new(Semaphore::new(concurrency)),
@@ -139,7 +143,7 @@ impl Turns {
     fn remaining_rest(&self, now: Instant) -> Option<Duration> {
         let debt = lock(&self.debt);
         let excess = debt.at(now).checked_sub(self.length)?;
-        Some((excess + MIN_TURN) * debt.divisor)
+        Some((excess + SHORT_TURN).div_f64(debt.share))
     }
 
     /// Adds the time of some work to the user's debt.
@@ -148,12 +152,17 @@ impl Turns {
     }
 
     fn charge_at(&self, work: Duration, now: Instant) {
-        let divisor = lock(&self.activity).note(self.client, now);
+        let is_contended = lock(&self.activity).note(self.client, now);
+        let share = match (is_contended, self.client.is_stranger()) {
+            (false, _) => self.lone_share,
+            (true, false) => SHARE,
+            (true, true) => CONTENDED_SHARE,
+        };
         let mut debt = lock(&self.debt);
         *debt = Debt {
-            work: (debt.at(now) + work).min(self.length + MAX_REST / divisor),
+            work: (debt.at(now) + work).min(self.length + MAX_REST.mul_f64(share)),
             updated_at: now,
-            divisor,
+            share,
         };
     }
 
@@ -206,10 +215,10 @@ mod tests {
     #[test]
     fn a_turn_ends_even_if_the_debt_does_not_grow() {
         let client = ClientId::Subject(GrantId::User(1));
-        let turns = Turns::new(client, Arc::default(), MIN_TURN, 1);
+        let turns = Turns::new(client, Arc::default(), SHORT_TURN, SHARE, 1);
         let is_over = turns.begin();
         let start = ThreadTime::now();
-        while start.elapsed() <= MIN_TURN {}
+        while start.elapsed() <= SHORT_TURN {}
         assert!(is_over());
         assert!(!turns.must_rest());
     }
@@ -219,13 +228,13 @@ mod tests {
         let activity = Arc::default();
         let [ann, eve] = [1, 2].map(|id| {
             let client = ClientId::Subject(GrantId::User(id));
-            Turns::new(client, Arc::clone(&activity), MIN_TURN, 1)
+            Turns::new(client, Arc::clone(&activity), SHORT_TURN, 0.5, 1)
         });
         let work = Duration::from_millis(500);
         let mut now = Instant::now();
-        for (is_alone, factor) in [(true, 3), (false, 10), (true, 3)] {
+        for (is_alone, factor) in [(true, 2), (false, 10), (true, 2)] {
             if !is_alone {
-                ann.charge_at(MIN_TURN / 2, now);
+                ann.charge_at(SHORT_TURN / 2, now);
             }
             eve.charge_at(work, now);
             assert_eq!(eve.remaining_rest(now), Some(work * factor));

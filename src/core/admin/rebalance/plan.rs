@@ -38,7 +38,7 @@ pub(super) async fn spread(
         let name = &absent.entry.name;
         return Err(refusal(format!(
             "the member {name} does not respond, and a new replication factor needs all members; \
-             start it, or remove it with `grapevine cluster forget {name}` if it is lost"
+             start it, or run `grapevine cluster forget {name}` if it is lost"
         )));
     }
     let mut members = Vec::new();

@@ -39,8 +39,13 @@ impl Layouts {
                     let is_listed = members.iter().any(|other| other.store == member.store);
                     !is_listed && !map.layout.partitions_of(member.store).is_empty()
                 });
-                members.extend(removed.cloned().collect::<Vec<_>>());
-                sharded_layout(map, &members)
+                let removed: Vec<_> = removed.cloned().collect();
+                let has_removed = !removed.is_empty();
+                members.extend(removed);
+                let mut layout = sharded_layout(map, &members);
+                // The map follows the member list with a short delay.
+                layout.outdated |= has_removed;
+                layout
             } else {
                 self.full_layout(&members).await
             };

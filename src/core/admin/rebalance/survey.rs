@@ -91,7 +91,7 @@ impl Survey {
         if let Some(replica) = list.unreadable.first() {
             return Err(refusal(format!(
                 "the entry of the member {replica} has not arrived in full; try again later, or \
-                 remove it with `grapevine cluster forget {replica}`"
+                 run `grapevine cluster forget {replica}`"
             )));
         }
         let mut entries: Vec<_> = list.clone().into_stores().into_values().collect();
@@ -174,7 +174,7 @@ async fn ask(
 
 fn check_link(entry: &Member, route: Option<&Route>) -> Result<(), ServiceError> {
     let reason = match route {
-        _ if entry.metered => "has a metered link",
+        _ if entry.is_leaf => "has a metered link",
         Some(Route::Relayed(_)) => "has no direct link to this node",
         Some(Route::Bundle) => "exchanges only bundles",
         Some(Route::Local | Route::Direct | Route::Unreachable) | None => return Ok(()),
@@ -185,7 +185,7 @@ fn check_link(entry: &Member, route: Option<&Route>) -> Result<(), ServiceError>
 fn indirect(name: &str, reason: &str) -> ServiceError {
     refusal(format!(
         "the member {name} {reason}, but the members of a sharded cluster must reach each other; \
-         connect it, or remove it from the cluster"
+         connect it, or let the cluster forget it"
     ))
 }
 

@@ -70,7 +70,7 @@ impl<'a> Hubs<'a> {
     async fn ask(coordinator: &'a SecretRotation) -> Result<Self, ServiceError> {
         let members = coordinator.local.member_entries().await?.into_iter();
         let mut names: BTreeMap<_, _> = members
-            .filter(|(_, member)| !member.metered)
+            .filter(|(_, member)| !member.is_leaf)
             .map(|(store, member)| (store, member.name))
             .collect();
         names.insert(

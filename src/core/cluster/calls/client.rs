@@ -67,10 +67,10 @@ impl CallClient {
         }))
     }
 
-    /// Returns true if this node pays for every byte.
+    /// Returns true if this node is a leaf, whose link is metered.
     #[must_use]
-    pub fn is_metered(&self) -> bool {
-        self.0.driver.local().metered
+    pub fn is_leaf(&self) -> bool {
+        self.0.driver.local().is_leaf
     }
 
     /// Sends `call` to `node`. Waits at most `within`, including the time to connect.
@@ -112,7 +112,7 @@ impl CallClient {
     /// Closes the connections that nobody uses, and forgets those that have ended.
     pub fn close_idle(&self) {
         let idle_after = match self.0.endpoint {
-            _ if self.is_metered() => METERED_IDLE_AFTER,
+            _ if self.is_leaf() => METERED_IDLE_AFTER,
             EndpointId::Leases | EndpointId::ReplicaIds | EndpointId::Leaves => IDLE_AFTER,
             EndpointId::Replicas => REPLICAS_IDLE_AFTER,
         };
@@ -184,7 +184,7 @@ impl CallClient {
         address: &str,
         node: Callee<'_>,
     ) -> Result<Arc<CallConnection>, String> {
-        let within = if self.is_metered() {
+        let within = if self.is_leaf() {
             METERED_DIAL_TIMEOUT
         } else {
             DIAL_TIMEOUT
@@ -207,7 +207,7 @@ impl CallClient {
         let mut newest_first = members.into_iter().rev();
         let member = newest_first.find(|(_, member)| member.store_id == node.store);
         match member {
-            Some((_, member)) if member.metered => Err("its link is metered".to_owned()),
+            Some((_, member)) if member.is_leaf => Err("its link is metered".to_owned()),
             Some((_, member)) => Ok(member.peer),
             None => Ok(node.peer.to_owned()),
         }

@@ -22,8 +22,8 @@ pub struct LocalPeer {
     pub http: String,
     /// The address at which others reach it for sync (`host:port`).
     pub peer: String,
-    /// True if it pays for every byte. It keeps one connection, which it has opened.
-    pub metered: bool,
+    /// True for a leaf. It keeps one connection, which it has opened.
+    pub is_leaf: bool,
     /// True if it leaves its cluster when it stops.
     pub ephemeral: bool,
     /// Its zone; empty for the default zone.
@@ -51,7 +51,7 @@ pub struct DriverConfig {
     pub max_links: usize,
     /// The limits of each link.
     pub link: LinkConfig,
-    /// The time between two keep-alives on a link with a metered end. It is shorter than the time
+    /// The time between two keep-alives on a metered link. It is shorter than the time
     /// after which NAT routers forget a connection. Such a link ends after three silent periods.
     pub metered_keep_alive_period: Duration,
     /// A leaf looks for a better hub at a random moment within this time after it has connected.

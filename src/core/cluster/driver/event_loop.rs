@@ -16,7 +16,7 @@ use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{CommitRecord, Condition};
 use grapevine_sync::{
     HubFitness, Message,
-    engine::{Engine, EngineCommand, EngineConfig, Event, PeerStatus},
+    engine::{Engine, EngineCommand, EngineConfig, Event, Now, PeerStatus, View},
 };
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::{
@@ -166,7 +166,7 @@ impl EventLoop {
                     self.tick();
                     is_idle = self.is_idle();
                     let mut pause = pause_after_tick(start.elapsed(), is_idle);
-                    if self.shared.config.local.metered {
+                    if self.shared.config.local.is_leaf {
                         pause = pause.max(LEAF_TICK_PERIOD);
                     }
                     next_tick.as_mut().reset(time::Instant::now() + pause);
@@ -210,7 +210,10 @@ impl EventLoop {
     }
 
     /// Returns the state of each peer, for `cluster status` and the metrics.
-    pub(super) fn reports(&self) -> Vec<PeerReport> {
+    pub(super) fn reports(
+        &self,
+        list: fn(&Engine, &dyn View, Now) -> Vec<PeerStatus>,
+    ) -> Vec<PeerReport> {
         let now = self.shared.now();
         let report = |status: PeerStatus| {
             let info = self.peers.info(status.replica);
@@ -221,8 +224,7 @@ impl EventLoop {
                 status,
             }
         };
-        self.engine
-            .peers(&StoreView::new(&self.shared), now)
+        list(&self.engine, &StoreView::new(&self.shared), now)
             .into_iter()
             .map(report)
             .collect()

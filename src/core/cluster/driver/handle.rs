@@ -18,8 +18,8 @@ use grapevine_store::Store;
 use grapevine_sync::{
     EndpointId, HubFitness, PeerInfo, Report,
     engine::{
-        Barrier, BarrierStatus, BundleDigests, BundleRepairs, Clocks, Event, EvictionId,
-        MAX_CLOCK_AHEAD_MS, MemberListRead, Refusal,
+        Barrier, BarrierStatus, BundleDigests, BundleRepairs, Clocks, Engine, Event, EvictionId,
+        LastContact, MAX_CLOCK_AHEAD_MS, MemberListRead, Refusal,
     },
 };
 use grapevine_util::{
@@ -147,6 +147,7 @@ impl Driver {
             selection: watch::Sender::default(),
             overlay_hubs: ArcSwap::default(),
             uplink: ArcSwapOption::empty(),
+            redial: watch::Sender::default(),
             network_fitness: Mutex::default(),
             connector: Box::new(connector),
             changes: watch::Sender::default(),
@@ -155,7 +156,7 @@ impl Driver {
         tasks.spawn(boxed(EventLoop::new(&shared).run(control, inbound)));
         tasks.spawn(boxed(scrub::run(Arc::clone(&shared))));
         tasks.spawn(boxed(accept::run(Arc::clone(&shared), listener)));
-        if shared.config.local.metered {
+        if shared.config.local.is_leaf {
             tasks.spawn(boxed(uplink::run(Arc::clone(&shared))));
         } else {
             tasks.spawn(boxed(dialer::run(Arc::clone(&shared))));
@@ -200,6 +201,13 @@ impl Driver {
             }
             changed
         });
+    }
+
+    /// Makes a leaf without a link dial `address` at once. It must be one of its addresses.
+    pub fn dial_first(&self, address: String) {
+        if self.shared.config.local.is_leaf {
+            self.shared.redial.send_replace(Some(address));
+        }
     }
 
     /// Asks all members for new reports, until the guard is dropped. Returns the number of the
@@ -364,7 +372,25 @@ impl Driver {
     /// Returns the state of all nodes that were up since the start or have reported. Empty once the
     /// driver has stopped.
     pub async fn peers(&self) -> Vec<PeerReport> {
-        self.request(|event_loop| event_loop.reports()).await
+        self.request(|event_loop| event_loop.reports(Engine::peers))
+            .await
+    }
+
+    /// Like [`Self::peers`], without the nodes that are away. That is much cheaper in a fleet.
+    pub async fn reachable_peers(&self) -> Vec<PeerReport> {
+        self.request(|event_loop| event_loop.reports(Engine::reachable_peers))
+            .await
+    }
+
+    /// Returns the last contact with each of the [`Self::peers`].
+    pub async fn last_contacts(&self) -> BTreeMap<ReplicaId, LastContact> {
+        self.request(|event_loop| {
+            let shared = &event_loop.shared;
+            event_loop
+                .engine
+                .last_contacts(&StoreView::new(shared), shared.now())
+        })
+        .await
     }
 
     /// Returns the nodes to which links lead, directly or through others.
@@ -488,6 +514,12 @@ impl Driver {
     #[must_use]
     pub fn up_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.shared.up.subscribe()
+    }
+
+    /// Returns true if no peer has a link to this node.
+    #[must_use]
+    pub fn is_alone(&self) -> bool {
+        self.shared.up.borrow().is_empty()
     }
 
     /// Returns the counts since the start.

@@ -5,5 +5,6 @@ pub(crate) mod allow_list;
 mod failback;
 mod failover;
 pub(crate) mod hub_choice;
+mod roaming;
 mod search;
 pub(crate) mod uplink;

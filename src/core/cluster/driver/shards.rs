@@ -14,8 +14,8 @@ use crate::{MemberList, MemberListSnapshot, ShardMap, ShardNode};
 #[derive(Debug, Default)]
 pub(super) struct ShardMapSource {
     members: MemberListSnapshot,
-    /// The steps of the member list's partition when `members` was read.
-    steps: Option<u64>,
+    /// The change count of the member list's partition when `members` was read.
+    change_count: Option<u64>,
     /// The version of the engine's statuses.
     version: Option<u64>,
 }
@@ -37,15 +37,15 @@ impl ShardMapSource {
 
     /// Reads the member list if it has changed. Returns true then.
     fn read_members(&mut self, shared: &Shared, state: &State) -> bool {
-        let steps = state.partition(PartitionId::member_list()).steps;
-        if self.steps.replace(steps) == Some(steps) {
+        let change_count = state.partition(PartitionId::member_list()).change_count;
+        if self.change_count.replace(change_count) == Some(change_count) {
             return false;
         }
         match MemberList::new(shared.store.clone()).read() {
             Ok(members) => self.members = members,
             Err(error) => {
                 shared.warn(&format!("cannot read the member list: {error}"));
-                self.steps = None;
+                self.change_count = None;
             }
         }
         true

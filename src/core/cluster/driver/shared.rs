@@ -79,7 +79,7 @@ pub(super) enum Inbound {
     Down(LinkId),
 }
 
-/// The peers that are up, with the addresses at which they listen. A metered peer has none.
+/// The peers that are up, with the addresses at which they listen. A leaf has none.
 pub(super) type UpPeers = BTreeMap<ReplicaId, Option<String>>;
 
 /// The addresses (`host:port`) at which peers may be.
@@ -172,6 +172,8 @@ pub(super) struct Shared {
     pub(super) addresses: watch::Receiver<Arc<Addresses>>,
     /// The last link of a leaf, which may have ended. A hub has none.
     pub(super) uplink: ArcSwapOption<Uplink>,
+    /// Changes when a leaf without a link should dial at once. It has the address to try first.
+    pub(super) redial: watch::Sender<Option<String>>,
     /// The fitness of this hub apart from its disk.
     pub(super) network_fitness: Mutex<HubFitness>,
     /// Those of the addresses that are dialled; `None` for all.
@@ -197,7 +199,7 @@ impl Shared {
             store: self.store.identity().store_id,
             http: local.http.clone(),
             peer: local.peer.clone(),
-            metered: local.metered,
+            is_leaf: local.is_leaf,
             is_time_source: self.is_time_source(),
             ephemeral: local.ephemeral,
             unix_ms: self.clock.unix_ms(),
@@ -218,7 +220,7 @@ impl Shared {
     pub(super) fn clock_fault(&self) -> Option<String> {
         self.clocks()
             .fault(self.now())
-            .filter(|_| !self.config.local.metered)
+            .filter(|_| !self.config.local.is_leaf)
     }
 
     /// Returns a warning if this leaf does not go by the clock of its machine.

@@ -138,7 +138,7 @@ async fn collect_from(
         let outcome = shared.store.enqueue(op, announced).await?;
         match outcome.await.unwrap_or(Err(StoreError::Closed))? {
             Outcome::Applied => shared.counters().collections += 1,
-            Outcome::Covered | Outcome::Gap => {}
+            Outcome::Covered | Outcome::Gap | Outcome::Partial => {}
         }
     }
     Ok(())

@@ -8,7 +8,7 @@ use std::{
 use grapevine_model::Condition;
 use grapevine_sync::{
     Message,
-    engine::{Activity, Event},
+    engine::{Activity, Engine, Event},
 };
 
 use super::{PeerReport, connect::credentials, event_loop::EventLoop, shared::OpenLink};
@@ -86,7 +86,7 @@ impl EventLoop {
     fn update_fitness(&mut self) {
         let fitness = self.shared.fitness();
         if std::mem::replace(&mut self.fitness, fitness) != fitness {
-            for (leaf, _) in self.peers.infos().filter(|(info, _)| info.metered) {
+            for (leaf, _) in self.peers.infos().filter(|(info, _)| info.is_leaf) {
                 self.send(leaf.replica, &Message::Fitness(fitness));
             }
         }
@@ -108,7 +108,7 @@ impl EventLoop {
     }
 
     fn warn_of_stalls(&self) {
-        for PeerReport { info, status, .. } in self.reports() {
+        for PeerReport { info, status, .. } in self.reports(Engine::reachable_peers) {
             let replica = status.replica;
             if status.is_stalled && self.shared.warnings.is_due(&format!("stalled {replica}")) {
                 let peer = info.map(|info| info.name);

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use grapevine_crdt::raw::{Entity, FieldKey, ReplicaId, Value};
 use grapevine_model::{FeatureSet, LeafId};
 use grapevine_sync::engine::Quorum;
-use grapevine_util::codec::{self, CodecError};
+use grapevine_util::{
+    codec::{self, CodecError},
+    network::is_loopback,
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -23,8 +26,8 @@ pub struct Member {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
-    /// True if it pays for every byte. Other members do not dial it.
-    pub metered: bool,
+    /// True for a leaf. Other members do not dial it.
+    pub is_leaf: bool,
     /// True if it leaves when it stops, and is evicted soon when it vanishes.
     pub ephemeral: bool,
     /// Its zone; empty for the default zone.
@@ -49,13 +52,13 @@ impl Member {
             name: local.name.clone(),
             http: local.http.clone(),
             peer: local.peer.clone(),
-            metered: local.metered,
+            is_leaf: local.is_leaf,
             ephemeral: local.ephemeral,
             zone: local.zone.clone(),
             weight: local.weight,
             store_id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            features: local.features,
+            features: local.features.with_added_prefixes(),
             secret_fingerprints: Vec::new(),
         }
     }
@@ -71,13 +74,27 @@ impl Member {
 
     fn describes_leaf(&self, replica: ReplicaId) -> bool {
         let leaf = LeafId::new(&self.name);
-        self.metered && leaf.owns(replica) && leaf.owns_store(self.store_id)
+        self.is_leaf && leaf.owns(replica) && leaf.owns_store(self.store_id)
     }
 
     /// Returns true if it counts in the majorities of other nodes.
     #[must_use]
     pub const fn is_voting_hub(&self) -> bool {
-        !self.metered && !self.ephemeral
+        !self.is_leaf && !self.ephemeral
+    }
+
+    /// Returns true if this is a hub with this name, and `members` dial it at the address `peer`.
+    /// Only one such hub can exist. Nodes that nobody dials can share both by mistake.
+    pub fn is_dialled_as<'a>(
+        &self,
+        name: &str,
+        peer: &str,
+        members: impl Iterator<Item = &'a Self>,
+    ) -> bool {
+        let is_alike = self.name == name && self.peer == peer;
+        let mut hubs = members.filter(|member| !member.is_leaf);
+        let is_usable = !is_loopback(peer) || hubs.all(|hub| is_loopback(&hub.peer));
+        is_alike && !self.is_leaf && !peer.is_empty() && is_usable
     }
 
     /// Returns the votes of `members` as this member sees them.

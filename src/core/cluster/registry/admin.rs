@@ -11,7 +11,8 @@ use super::{
     handle::Registry,
     snapshot::RegistrySnapshot,
     writes::{
-        MAX_ENTRIES, put, put_scope, read_scope, reserve_entry, revoke_invitation, revoke_keys,
+        MAX_ENTRIES, lock_out_key, put, put_scope, read_scope, reserve_entry, revoke_ended_tokens,
+        revoke_invitation,
     },
 };
 
@@ -26,7 +27,7 @@ pub enum RegistryError {
     NoSecret,
     /// An invitation cannot have the name of a hub.
     #[error(
-        "a hub has the name {0}; choose another name, or remove a lost hub first with `grapevine \
+        "a hub has the name {0}; choose another name, or forget a lost hub first with `grapevine \
          cluster forget {0}`"
     )]
     NameOfHub(String),
@@ -121,26 +122,6 @@ impl Registry {
         .await
     }
 
-    /// Replaces the read prefixes of the leaf `name`, and returns all its prefixes.
-    pub async fn set_read_prefixes(
-        &self,
-        name: String,
-        read: ScopePrefixes,
-    ) -> Result<ScopePrefixes, RegistryError> {
-        self.change(move |writer, _, _| {
-            let Some(scope) = read_scope(writer.rows(), &name)? else {
-                return Err(RegistryError::UnknownScope(name));
-            };
-            let prefixes = ScopePrefixes {
-                read: read.for_name(&name).read,
-                write: scope.prefixes().write.clone(),
-            };
-            put_scope(writer, &name, &prefixes)?;
-            Ok(prefixes)
-        })
-        .await
-    }
-
     /// Revokes an invitation. The nodes that have used it stay.
     pub async fn revoke_invitation(&self, id: InvitationId) -> Result<(), RegistryError> {
         self.change(move |writer, registry, _| {
@@ -159,7 +140,7 @@ impl Registry {
     }
 
     /// Makes all writes of `build`, or none.
-    async fn change<T, F>(&self, build: F) -> Result<T, RegistryError>
+    pub(super) async fn change<T, F>(&self, build: F) -> Result<T, RegistryError>
     where
         T: Send + 'static,
         F: FnOnce(
@@ -200,12 +181,16 @@ fn scope_for_name(
         }
         return Ok(requested);
     };
-    let recorded = recorded.prefixes();
-    let prefixes = requested.unwrap_or_else(|| recorded.clone());
-    if terms.kind == NodeKind::Hub || prefixes.write != recorded.write {
-        let write = &recorded.write;
+    let mut prefixes = requested.unwrap_or_else(|| recorded.invited().clone());
+    // The added prefixes belong to the name anyway.
+    prefixes
+        .write
+        .retain(|prefix| !recorded.added().contains(prefix));
+    if terms.kind == NodeKind::Hub || prefixes.write != recorded.invited().write {
+        let write = &recorded.prefixes().write;
         return conflict(format!(
-            "{name} is a leaf with the write prefixes {write:?}"
+            "{name} is a leaf with the write prefixes {write:?}, to which `grapevine cluster \
+             scope` can add more"
         ));
     }
     put_scope(writer, name, &prefixes)?;
@@ -223,9 +208,13 @@ fn lock_out(
     let is_target = |key: &PublicKey, entry: &KeyEntry| {
         entry.name == name && only_key.is_none_or(|only_key| only_key == *key)
     };
+    let is_other =
+        |(key, entry): &(&PublicKey, &KeyEntry)| entry.is_valid_leaf() && !is_target(key, entry);
+    let has_namesake = registry.owners(&name).any(|owner| is_other(&owner));
     let mut keys = Vec::new();
     let mut invitations: BTreeSet<InvitationId> = BTreeSet::new();
-    // A replaced disk has its invitation too, so revoked keys count here.
+    // A replaced disk has its invitation too, and tills have tokens of its key. So revoked keys
+    // count here.
     for (key, entry) in registry
         .keys
         .iter()
@@ -233,6 +222,9 @@ fn lock_out(
     {
         keys.extend(entry.is_valid_leaf().then_some(*key));
         invitations.extend(&entry.invitations);
+        if entry.kind == NodeKind::Leaf {
+            lock_out_key(writer, key, !has_namesake)?;
+        }
     }
     let is_hub = registry.hubs.contains(&name)
         || registry
@@ -246,10 +238,8 @@ fn lock_out(
             invitations.insert(*id);
         }
     }
-    let is_other =
-        |(key, entry): &(&PublicKey, &KeyEntry)| entry.is_valid_leaf() && !is_target(key, entry);
-    let has_namesake = registry.owners(&name).any(|owner| is_other(&owner));
-    let tokens = revoke_keys(writer, &keys, (!has_namesake).then_some(name.as_str()))?;
+    let all_tokens = (!has_namesake).then_some(name.as_str());
+    let tokens = revoke_ended_tokens(writer, registry, all_tokens)?;
     if invitations.is_empty() && tokens == 0 && !registry.leaves.contains(&name) {
         return Err(RegistryError::UnknownLeaf(name));
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use grapevine_crdt::raw::{Entity, FieldKey};
+use grapevine_crdt::raw::{Entity, FieldKey, Timestamp};
 use grapevine_model::{
     AccessTokenEpoch, EntityId, GrantId, RegistryEntry, Role, ScopePrefixes, shorten,
 };
@@ -74,6 +74,11 @@ pub struct KeyEntry {
     /// True if the node was locked out or replaced.
     #[serde(skip)]
     pub is_revoked: bool,
+    /// True if another key has replaced this one, and has inherited its access tokens.
+    #[serde(skip)]
+    pub(super) has_successor: bool,
+    #[serde(skip)]
+    pub(super) lock_out_time: Option<Timestamp>,
 }
 
 /// The stored form of an entry.
@@ -130,6 +135,8 @@ impl KeyEntry {
     pub(super) fn read(keys: &[SecretKeys], id: &EntityId, entity: &Entity) -> Option<Self> {
         let mut entry: Self = Authenticated::read(keys, id, entity)?;
         entry.is_revoked = RegistryEntry::revocation(entity).is_some();
+        entry.has_successor = RegistryEntry::successor(entity).is_some();
+        entry.lock_out_time = RegistryEntry::lock_out_time(entity);
         Some(entry)
     }
 

@@ -112,7 +112,7 @@ impl Registry {
         let list = run_blocking(move || reader.read()).await;
         let mut list = list.unwrap_or(Err(StoreError::Closed))?;
         list.members
-            .retain(|_, member| member.metered && member.name == name);
+            .retain(|_, member| member.is_leaf && member.name == name);
         // An entry whose removal is incomplete has no name, but still counts as a member.
         let leaf = LeafId::new(name);
         list.unreadable.retain(|replica| leaf.owns(*replica));

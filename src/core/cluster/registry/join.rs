@@ -17,7 +17,7 @@ use super::{
     handle::Registry,
     node_token::TokenSeed,
     snapshot::{InvitationState, RegistrySnapshot},
-    writes::{put, put_scope, read_scope, reserve_entry, revoke_keys, write},
+    writes::{put, put_scope, read_scope, reserve_entry, revoke_ended_tokens, write},
 };
 
 /// A new hub can repeat its request for this long, unless it has become a member.
@@ -299,9 +299,7 @@ impl Join {
     ) -> Result<bool, StoreError> {
         Ok(
             match (read_scope(rows, name)?, &self.invitation.terms.scope) {
-                (Some(recorded), Some(new)) => {
-                    new.for_name(name).write == recorded.prefixes().write
-                }
+                (Some(recorded), Some(new)) => new.for_name(name).write == recorded.invited().write,
                 (Some(_), None) => false,
                 (None, Some(_)) => !registry.knows_name(name),
                 (None, None) => true,
@@ -341,9 +339,13 @@ impl Join {
         name: &str,
     ) -> Result<(), StoreError> {
         let has_name = |key: &PublicKey| registry.owners(name).any(|(owner, _)| owner == key);
-        let replaced: Vec<PublicKey> = self.replaced_keys().filter(has_name).collect();
-        if !replaced.is_empty() {
-            revoke_keys(writer, &replaced, None)?;
+        for replaced in self.replaced_keys().filter(has_name) {
+            write(writer, &RegistryEntry::key_id(replaced.bytes()), |edit| {
+                RegistryEntry::replace(self.key.bytes(), edit.dot, edit.time)
+            })?;
+        }
+        if registry.knows_name(name) {
+            revoke_ended_tokens(writer, registry, None)?;
         }
         let scope = self.invitation.terms.scope.as_ref();
         let scope = scope.map(|scope| scope.for_name(name));
@@ -362,6 +364,8 @@ impl Join {
             invitations,
             joined_ms: self.now_ms,
             is_revoked: false,
+            has_successor: false,
+            lock_out_time: None,
         };
         put(
             writer,

@@ -70,7 +70,7 @@ impl RegistrySnapshot {
             })?;
         }
         for (_, member) in members.members()? {
-            if member.metered {
+            if member.is_leaf {
                 registry.leaves.insert(member.name);
             } else {
                 registry.hubs.insert(member.name);
@@ -192,7 +192,7 @@ impl RegistrySnapshot {
         if !keyless.is_empty() {
             warnings.push(format!(
                 "these leaves have no valid key: {}; invite them with `grapevine cluster invite \
-                 --leaf NAME`, or remove them with `grapevine cluster forget`",
+                 --leaf NAME`, or forget them with `grapevine cluster forget`",
                 name_list(&keyless),
             ));
             if keys.is_empty() && !self.foreign.is_empty() {
@@ -225,7 +225,8 @@ impl RegistrySnapshot {
         };
         let mut garbage: Vec<EntityId> = invitations.iter().map(|id| id.entity_id()).collect();
         for (key, entry) in &self.keys {
-            if !entry.is_valid_leaf() && entry.invitations.iter().all(has_ended) {
+            let has_tokens = entry.has_successor && self.owners(&entry.name).next().is_some();
+            if !entry.is_valid_leaf() && !has_tokens && entry.invitations.iter().all(has_ended) {
                 garbage.push(RegistryEntry::key_id(key.bytes()));
             }
         }

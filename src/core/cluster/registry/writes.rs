@@ -63,12 +63,6 @@ pub(super) fn put_scope(
     })
 }
 
-pub(super) fn revoke(writer: &mut BatchWriter<'_, '_>, id: &EntityId) -> Result<(), StoreError> {
-    write(writer, id, |edit| {
-        vec![RegistryEntry::revoke(0, edit.dot, edit.time)]
-    })
-}
-
 pub(super) fn revoke_invitation(
     writer: &mut BatchWriter<'_, '_>,
     registry: &RegistrySnapshot,
@@ -92,28 +86,62 @@ pub(super) fn revoke_invitation(
     })
 }
 
-/// Revokes `keys`, their access tokens, and all tokens of the leaf `name`. Returns the number of
-/// tokens.
-pub(super) fn revoke_keys(
+pub(super) fn revoke(writer: &mut BatchWriter<'_, '_>, id: &EntityId) -> Result<(), StoreError> {
+    write(writer, id, |edit| {
+        vec![RegistryEntry::revoke(0, edit.dot, edit.time)]
+    })
+}
+
+pub(super) fn lock_out_key(
     writer: &mut BatchWriter<'_, '_>,
-    keys: &[PublicKey],
-    name: Option<&str>,
-) -> Result<usize, StoreError> {
-    for key in keys {
-        revoke(writer, &RegistryEntry::key_id(key.bytes()))?;
-    }
-    let mut tokens = Vec::new();
+    key: &PublicKey,
+    ends_name: bool,
+) -> Result<(), StoreError> {
+    write(writer, &RegistryEntry::key_id(key.bytes()), |edit| {
+        RegistryEntry::lock_out(ends_name, edit.dot, edit.time)
+    })
+}
+
+/// Returns the access tokens that have ended with their leaf, and all of the leaf `locked_out`.
+fn ended_tokens(
+    rows: &dyn Rows,
+    registry: &RegistrySnapshot,
+    locked_out: Option<&str>,
+) -> Result<Vec<EntityId>, StoreError> {
+    let mut bound = Vec::new();
     let listing = Listing::new(Collection::Tokens, "", None);
-    list_entities(writer.rows(), &listing, &mut |id, entity| {
+    list_entities(rows, &listing, &mut |id, entity| {
         let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, &entity));
-        if let Some(leaf) = grant.as_ref().and_then(Grant::leaf)
-            && (name == Some(leaf.name.as_str())
-                || keys.iter().any(|key| leaf.key == Some(*key.bytes())))
-        {
-            tokens.push(id);
-        }
+        let created = entity.cells().map(|(_, cell)| cell.rank.time()).min();
+        bound.extend(grant.map(|grant| (grant, created)));
         ControlFlow::Continue(())
     })?;
+    let mut ended = Vec::new();
+    for (grant, created) in bound {
+        let Some(leaf) = grant.leaf() else {
+            continue;
+        };
+        let has_ended = match grant.key_entry(|id| read_entity(rows, id))? {
+            Some(entry) => RegistryEntry::revocation(&entry).is_some(),
+            // The token is older than the join, so only the time shows which lock-outs it precedes.
+            None => (registry.keys.values())
+                .any(|key| key.name == leaf.name && key.lock_out_time > created),
+        };
+        if has_ended || locked_out == Some(&leaf.name) {
+            ended.push(grant.id().entity_id());
+        }
+    }
+    Ok(ended)
+}
+
+/// Revokes the [`ended_tokens`], and returns their number. A leaf with a scope has no keys, so it
+/// refuses such a token only after this write.
+pub(super) fn revoke_ended_tokens(
+    writer: &mut BatchWriter<'_, '_>,
+    registry: &RegistrySnapshot,
+    locked_out: Option<&str>,
+) -> Result<usize, StoreError> {
+    let tokens = ended_tokens(writer.rows(), registry, locked_out)?;
     for id in &tokens {
         write(writer, id, |edit| {
             Grant::revoke(edit.entity, edit.dot, edit.time)

@@ -4,7 +4,7 @@ pub(crate) mod commands;
 
 use std::sync::Arc;
 
-use grapevine_api::{Change, Counter, EditBody, Tally, WriteBody};
+use grapevine_api::{Counter, EditBody, Tally, WriteBody};
 use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, PnCounterView, VersionVector};
 use grapevine_model::{
     Collection, CountKey, EntityId, IdempotencyKey, counter::OfflineCount, merged,
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{has_or_map_data, purge_or_map};
 use crate::{
     ChangeFormat, CollectionType, Command, CommandWriter, Comparison, CounterCommand, DataView,
-    EntityOperation, Metadata, Page, PageRequest, Preconditions, Reader, RecoverCommand,
+    EntityOperation, Metadata, Page, PageRequest, Preconditions, RawChange, Reader, RecoverCommand,
     ServiceError,
     idempotency::{
         corrected::with_corrections,
@@ -23,7 +23,7 @@ use crate::{
     },
     invalid_metadata,
     offline::parse::{LIFETIME, not_mergeable},
-    to_api,
+    raw_change, to_api,
     write::grammar::{required, take_by, take_lifetime, unknown},
 };
 
@@ -51,12 +51,17 @@ impl CollectionType for Counters {
         }
     }
 
-    fn change(&self, id: &EntityId, entity: &Entity, format: &ChangeFormat<'_>) -> Option<Change> {
+    fn change(
+        &self,
+        id: &EntityId,
+        entity: &Entity,
+        format: &ChangeFormat<'_>,
+    ) -> Option<RawChange> {
         let counter = PnCounterView::new(entity, format.now_ms);
         let value = counter
             .exists()
             .then(|| to_api::counter(id.key(), &counter).to_json());
-        Some(Change::new(id.collection().name(), id.key(), value))
+        Some(raw_change(id, value))
     }
 
     fn compare(
@@ -137,7 +142,7 @@ impl CollectionType for Counters {
         };
         let now_ms = writer.context.now_ms;
         if epoch > 0 && writer.entity(id)?.is_empty() {
-            writer.replace(id, epoch, &mut |edit| {
+            writer.replace(id, epoch, |edit| {
                 Ok(OrMapView::new(edit.entity)
                     .write(edit.dot, edit.time, now_ms)
                     .touch()
@@ -198,8 +203,10 @@ impl CollectionType for Counters {
 
 impl Reader {
     /// Returns a counter. One that was never changed stands at 0.
-    pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
-        let entity = self.entity(id)?;
+    ///
+    /// This runs as a command on a replica. The sender of the command writes the audit log.
+    pub(crate) fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
+        let entity = self.unaudited_entity(id)?;
         let counter = PnCounterView::new(&entity, self.now_ms);
         Ok(to_api::counter(id.key(), &counter))
     }
@@ -209,7 +216,7 @@ impl Reader {
         let DataView::Local(snapshot) = &self.view else {
             return Err(ServiceError::internal("only a replica has the records"));
         };
-        let entity = self.entity(id)?;
+        let entity = self.unaudited_entity(id)?;
         let entity = with_corrections((&**snapshot, snapshot.state()), id, &entity)?;
         let counter = PnCounterView::new(&entity, self.now_ms);
         Ok(to_api::counter(id.key(), &counter))

@@ -6,7 +6,7 @@
 use std::fmt::Debug;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_api::{Change, EditBody, Number, WriteBody};
+use grapevine_api::{EditBody, Number, WriteBody};
 use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
 use grapevine_model::{
     Collection, EntityId, IdempotencyKey, file,
@@ -20,9 +20,10 @@ use uuid::Uuid;
 use super::has_or_map_data;
 use crate::{
     ChangeFormat, CollectionType, Command, CommandWriter, Comparison, EntityOperation, Lifetime,
-    Metadata, Preconditions, Reader, RecoverCommand, Reply, ServiceError, Tag,
+    Metadata, Preconditions, RawChange, Reader, RecoverCommand, Reply, ServiceError, Tag,
     metadata::{key_metadata, load_key_metadata},
     offline::parse::{INCREMENT, LIFETIME, not_mergeable},
+    raw_change,
     recovery::no_backup_value,
     write::grammar::{amount, required, take_by, take_lifetime, unknown},
 };
@@ -200,12 +201,17 @@ impl CollectionType for KeyValues {
         Ok((id, kv::offline_operation(value)))
     }
 
-    fn change(&self, id: &EntityId, entity: &Entity, format: &ChangeFormat<'_>) -> Option<Change> {
+    fn change(
+        &self,
+        id: &EntityId,
+        entity: &Entity,
+        format: &ChangeFormat<'_>,
+    ) -> Option<RawChange> {
         let mut value = kv_json(entity, format.now_ms, format.max_value_bytes);
         if let Some(json) = &mut value {
             format.signer.sign_json(id, json);
         }
-        Some(Change::new(id.collection().name(), id.key(), value))
+        Some(raw_change(id, value))
     }
 
     fn compare(

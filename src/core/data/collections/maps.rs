@@ -5,7 +5,7 @@ pub(crate) mod fields;
 pub(crate) mod query;
 pub(crate) mod reads;
 
-use grapevine_api::{Change, EditBody, WriteBody};
+use grapevine_api::{EditBody, WriteBody};
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use grapevine_model::{
     Collection, EntityId, IdempotencyKey,
@@ -16,18 +16,16 @@ use uuid::Uuid;
 
 use super::{
     has_or_map_data,
-    maps::{
-        commands::read_fields,
-        reads::{entry_json, map_entry},
-    },
+    maps::{commands::read_fields, reads::map_entry},
     purge_or_map,
 };
 use crate::{
     ChangeFormat, CollectionType, Command, CommandWriter, Comparison, EntityOperation, Lifetime,
-    MAX_TTL_S, MapCommand, Metadata, Preconditions, Reader, RecordJudge, RecoverCommand,
+    MAX_TTL_S, MapCommand, Metadata, Preconditions, RawChange, Reader, RecordJudge, RecoverCommand,
     ServiceError,
     metadata::{key_metadata, load_key_metadata},
     offline::parse::{INCREMENT, not_mergeable},
+    raw_change,
     recovery::no_backup_value,
     write::{
         grammar::{amount, read_object, required, take_by, take_lifetime, take_patch, unknown},
@@ -62,16 +60,21 @@ impl CollectionType for Maps {
         Ok((id, operation))
     }
 
-    fn change(&self, id: &EntityId, entity: &Entity, format: &ChangeFormat<'_>) -> Option<Change> {
+    fn change(
+        &self,
+        id: &EntityId,
+        entity: &Entity,
+        format: &ChangeFormat<'_>,
+    ) -> Option<RawChange> {
         let map = Map::read(entity, format.now_ms);
-        let entry = map.map(|map| map_entry(format.signer, id, entity, &map));
+        let entry = map.map(|map| map_entry(format.signer, id, entity, &map, map.to_response()));
         let conflicts = match &entry {
             Some(entry) => entry.conflicts,
             None => MapConflicts::new(entity, format.now_ms).count() as u64,
         };
-        Some(Change {
+        Some(RawChange {
             conflicts: (conflicts > 0).then_some(conflicts),
-            ..Change::new(id.collection().name(), id.key(), entry.map(entry_json))
+            ..raw_change(id, entry)
         })
     }
 

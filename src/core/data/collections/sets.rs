@@ -8,7 +8,7 @@ pub(crate) mod sample;
 
 use std::collections::BTreeSet;
 
-use grapevine_api::{Change, EditBody, MAX_MEMBERS_PER_WRITE, SetPatch, WriteBody};
+use grapevine_api::{EditBody, MAX_MEMBERS_PER_WRITE, SetPatch, WriteBody};
 use grapevine_crdt::raw::{Deadline, Dot, Entity, FieldCell, OrMapView, Timestamp};
 use grapevine_model::{
     EntityId, EntityVersion, IdempotencyKey, generations,
@@ -19,8 +19,9 @@ use uuid::Uuid;
 
 use crate::{
     ChangeFormat, CollectionType, Command, CommandWriter, Comparison, EntityOperation, Lifetime,
-    RecoverCommand, ServiceError, SetCommand,
+    RawChange, RecoverCommand, ServiceError, SetCommand,
     offline::parse::not_mergeable,
+    raw_change,
     write::grammar::{required, take_lifetime, take_patch, unknown},
 };
 
@@ -65,13 +66,15 @@ impl CollectionType for Sets {
         ))
     }
 
-    fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<Change> {
+    fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<RawChange> {
         let member = Member::read(id.key(), entity)?;
         let version = EntityVersion::from_entity(entity).to_text();
         let value = Some(json!({ "member": member.to_json(), "version": version }));
-        let mut change = Change::new(id.collection().name(), &member.set, value);
-        change.deleted = !member.is_in;
-        Some(change)
+        Some(RawChange {
+            key: member.set,
+            deleted: !member.is_in,
+            ..raw_change(id, value)
+        })
     }
 
     /// Both members have the deadlines of their sets among their cells.

@@ -5,7 +5,7 @@ pub(crate) mod cutoffs;
 pub(crate) mod reads;
 pub(crate) mod rows;
 
-use grapevine_api::{Change, EditBody};
+use grapevine_api::EditBody;
 use grapevine_crdt::raw::{Cell, Entity, FieldCell, LwwMapView, Rank};
 use grapevine_model::{EntityId, MessageDraft, PostRecord, Retention, TopicEntity, read_topic_key};
 use grapevine_store::Snapshot;
@@ -13,9 +13,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::{
-    ChangeFormat, CollectionType, CommandWriter, Comparison, EntityOperation, Metadata, Reader,
-    RecoverCommand, ServiceError, invalid_metadata, message_draft, message_id,
-    offline::parse::not_mergeable, to_api, write::grammar::unknown,
+    ChangeFormat, CollectionType, CommandWriter, Comparison, EntityOperation, Metadata, RawChange,
+    Reader, RecoverCommand, ServiceError, invalid_metadata, message_draft, message_id,
+    offline::parse::not_mergeable, raw_change, to_api, write::grammar::unknown,
 };
 
 /// The rules of the collection `topics`.
@@ -29,7 +29,7 @@ impl CollectionType for Topics {
         })
     }
 
-    fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<Change> {
+    fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<RawChange> {
         let value = match read_topic_key(id.key())? {
             (topic, TopicEntity::Message(id)) => {
                 MessageDraft::read(entity).map(|draft| json!(to_api::message(draft, &topic, id)))
@@ -39,7 +39,7 @@ impl CollectionType for Topics {
                 .then(|| json!(to_api::topic_settings(Retention::read(entity), &topic))),
             (_, TopicEntity::Request) => return None,
         };
-        Some(Change::new(id.collection().name(), id.key(), value))
+        Some(raw_change(id, value))
     }
 
     fn compare(
@@ -76,7 +76,7 @@ impl CollectionType for Topics {
                     ..cell.clone()
                 },
             });
-            Ok((cells.collect(), ()))
+            Ok((cells.collect::<Vec<_>>(), ()))
         })
     }
 

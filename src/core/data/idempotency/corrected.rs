@@ -22,6 +22,9 @@ pub(super) fn arrived_counts(
 ) -> Vec<Vec<Acceptance>> {
     for request in &mut requests {
         request.retain(|count| vector.covers(count.dot) || counter.has_count(count.dot));
+        // A leaf with a scope copies the record of a lost count, so one count can have several.
+        request.sort_unstable();
+        request.dedup();
     }
     requests
 }

@@ -7,7 +7,9 @@ use grapevine_model::{
     RecordedCount, Role,
 };
 
-use crate::{CommandWriter, IDEMPOTENCY_KEY, Reply, RequestContext, ServiceError};
+use crate::{
+    CommandWriter, IDEMPOTENCY_KEY, Reply, RequestContext, ServiceError, quota::check::MemberChange,
+};
 
 /// Says who can repeat a count, and for how long.
 #[derive(Clone, Copy)]
@@ -121,7 +123,7 @@ pub(crate) fn reserve_key(
         writer.write(id, |edit| Ok((vec![record.put(edit.dot, edit.time)], ())))?;
         // The batch may delete data, so it must run. This record only detects a reused key: each
         // count of the batch has a record of its own.
-        if writer.check_quotas(None).is_err() {
+        if writer.check_quotas(None, MemberChange::None).is_err() {
             writer.batch.roll_back();
             writer.written.clear();
         }

@@ -8,9 +8,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp, Value as CellValue};
+use grapevine_crdt::raw::{Dot, Rank, Timestamp, Value as CellValue};
 use grapevine_model::{
-    EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit, StoreHooks, merged,
+    EditOutcome, EntityId, EntityVersion, MergeContext, Mutation, OfflineEdit, StoreHooks,
     offline_edit::writes_of,
     set::{self, SetKey},
 };
@@ -175,10 +175,10 @@ impl OfflineCommand {
                 if (!has_space && self.deletes_unknown_key(edit, cells))
                     || (is_exhausted && self.deletes_nothing(edit, cells))
                 {
-                    cells.clear();
+                    cells.cells_mut().clear();
                 }
                 if let Some(generation) = generation {
-                    set::join(cells, generation);
+                    set::join(cells.cells_mut(), generation);
                 }
                 Ok(())
             })
@@ -194,15 +194,15 @@ impl OfflineCommand {
     }
 
     /// Returns true if `cells` would only take new space: all that the client had read is gone.
-    fn deletes_unknown_key(&self, edit: &Edit<'_>, cells: &[FieldCell]) -> bool {
+    fn deletes_unknown_key(&self, edit: &Edit<'_>, cells: &Mutation) -> bool {
         edit.entity.is_empty()
-            && !merged(edit.entity, cells).is_visible()
+            && !cells.after(edit.entity).is_visible()
             && self.edit.version.lacking(edit.vector) == 0
     }
 
     /// Returns true if `cells` only delete data that is gone already.
-    fn deletes_nothing(&self, edit: &Edit<'_>, cells: &[FieldCell]) -> bool {
-        let after = merged(edit.entity, cells);
+    fn deletes_nothing(&self, edit: &Edit<'_>, cells: &Mutation) -> bool {
+        let after = cells.after(edit.entity);
         cells
             .iter()
             .all(|change| matches!(change.cell.value, CellValue::Tombstone | CellValue::Dots(_)))
@@ -218,8 +218,8 @@ impl OfflineCommand {
         edit: &Edit<'_>,
         context: &RequestContext,
         transaction: Option<&TransactionEdit>,
-        complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
-    ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+        complete: impl FnOnce(&mut Mutation) -> Result<(), ServiceError>,
+    ) -> Result<(Mutation, Reply), ServiceError> {
         let own = lock(&self.own);
         let judge = context.judge(&self.edit.target)?;
         let (cells, mut outcome) = self.edit.apply(MergeContext {
@@ -239,14 +239,12 @@ impl OfflineCommand {
             later.retain(|winner| !judge.is_reserved(&winner.field));
         }
         complete(&mut cells)?;
-        let mut after = edit.entity.clone();
-        after.merge_under(edit.entity.fence(), cells.iter().cloned());
         let mut writes = writes_of(self.edit.id, edit.entity);
         writes.extend((!cells.is_empty()).then_some(edit.dot));
         let seen = own.iter().chain(&writes).copied().collect();
-        let version = self
-            .edit
-            .version_after(&after, &seen, edit.vector, &outcome);
+        let version =
+            self.edit
+                .version_after(cells.after(edit.entity), &seen, edit.vector, &outcome);
         Ok((
             cells,
             Reply::Merged {

@@ -20,7 +20,7 @@ pub fn with_user_ids(caller: &Caller, edit: &Value) -> Value {
         return edit.clone();
     };
     let mut edit = edit.clone();
-    for name in ["id", "follows"] {
+    for name in ["id", "follows", "own_since"] {
         if let Some(Value::String(text)) = edit.get_mut(name)
             && let Ok(id) = Uuid::try_parse(text)
         {

@@ -90,6 +90,9 @@ impl Features {
         if let Some(id) = &options.follows {
             edit.follows = Some(read_id("follows", id)?);
         }
+        if let Some(id) = &options.own_since {
+            edit.own_since = Some(read_id("own_since", id)?);
+        }
         if let Some(version) = &options.version {
             let detail = "version must be a version that a node returned for this entity";
             edit.version = EntityVersion::from_text(version)

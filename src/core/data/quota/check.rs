@@ -1,22 +1,58 @@
 //! The quotas of one request, as the writer thread checks them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Debug,
     sync::{Arc, Mutex},
 };
 
-use grapevine_model::{EntityId, Usage, counts_for};
+use grapevine_model::{EntityId, FolderMembers, SharedFolders, Usage, counts_for};
 use grapevine_store::{BatchWriter, UsageMeter};
 use grapevine_util::mutex::lock;
 
-use crate::{QuotaLimits, ServiceError};
+use crate::{Command, QuotaLimits, ServiceError, Write};
+
+/// Beside its name, each lowered member may add this much data: a conflict, and a stamp.
+const MAX_REVOCATION_BYTES: usize = 400;
+
+/// What a write has done to the members of shared folders.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum MemberChange {
+    #[default]
+    None,
+    /// Somebody has a higher role.
+    Promotion,
+    /// Roles are only lower. No quota refuses that, if the write adds at most so much data.
+    Revocation { max_bytes: i64 },
+}
+
+impl MemberChange {
+    /// Compares the guards of one write. A transaction is no revocation, because it can write
+    /// much else.
+    pub(crate) fn new(
+        before: &[FolderMembers],
+        after: &[FolderMembers],
+        is_transaction: bool,
+    ) -> Self {
+        let guards = || before.iter().zip(after);
+        if guards().any(|(before, after)| after.above(before).next().is_some()) {
+            return Self::Promotion;
+        }
+        let lowered = guards().flat_map(|(before, after)| before.above(after));
+        let bytes: usize = lowered.map(|name| name.len() + MAX_REVOCATION_BYTES).sum();
+        match i64::try_from(bytes) {
+            Ok(max_bytes @ 1..) if !is_transaction => Self::Revocation { max_bytes },
+            Ok(_) | Err(_) => Self::None,
+        }
+    }
+}
 
 /// The prefixes with a quota under which a request writes.
 #[derive(Debug)]
 pub struct RequestQuotas {
     /// They are sorted by prefix.
     prefixes: Vec<(Arc<UsageMeter>, QuotaLimits)>,
+    folders: Arc<SharedFolders>,
     /// The entities with a refused offline edit. Later edits must not overtake it (invariant 38).
     refused_edits: Mutex<BTreeMap<EntityId, ServiceError>>,
 }
@@ -24,11 +60,24 @@ pub struct RequestQuotas {
 impl RequestQuotas {
     /// Takes the meter and the limits of each prefix, sorted by prefix.
     #[must_use]
-    pub fn new(prefixes: Vec<(Arc<UsageMeter>, QuotaLimits)>) -> Self {
+    pub fn new(prefixes: Vec<(Arc<UsageMeter>, QuotaLimits)>, folders: Arc<SharedFolders>) -> Self {
         Self {
             prefixes,
+            folders,
             refused_edits: Mutex::default(),
         }
+    }
+
+    /// Returns the guards of shared folders that a write changes, each once.
+    pub(crate) fn guards_in(&self, write: &Write) -> Vec<EntityId> {
+        let parts = if let Command::Transaction(parts) = &write.command {
+            parts.as_slice()
+        } else {
+            std::slice::from_ref(write)
+        };
+        let guards = parts.iter().filter(|part| self.folders.is_guard(&part.id));
+        let guards: BTreeSet<&EntityId> = guards.map(|part| &part.id).collect();
+        guards.into_iter().cloned().collect()
     }
 
     /// Refuses the writes of the current [`BatchWriter::atomically`] if they do not fit.
@@ -38,6 +87,7 @@ impl RequestQuotas {
         batch: &mut BatchWriter<'_, '_>,
         writes_values: bool,
         edit_target: Option<&EntityId>,
+        members: MemberChange,
     ) -> Result<(), ServiceError> {
         let mut refused_edits = lock(&self.refused_edits);
         if let Some(refusal) = edit_target.and_then(|id| refused_edits.get(id)) {
@@ -45,6 +95,20 @@ impl RequestQuotas {
         }
         for (meter, limits) in &self.prefixes {
             let change = batch.usage_change(meter);
+            if matches!(members, MemberChange::Revocation { max_bytes } if change.data_bytes <= max_bytes)
+            {
+                continue;
+            }
+            // Otherwise an owner could share and revoke without end, and each time add some data.
+            if matches!(members, MemberChange::Promotion) && limits.is_full(batch.usage(meter)) {
+                return Err(ServiceError::QuotaExceeded {
+                    detail: format!(
+                        "the quota of {:?} is full, so its folders get no new members",
+                        meter.prefix()
+                    ),
+                    is_allowance: false,
+                });
+            }
             if change != Usage::default()
                 && let Err(refusal) =
                     limits.check(meter.prefix(), batch.usage(meter), change, writes_values)

@@ -10,6 +10,7 @@ use crate::ServiceError;
 const MIB: u64 = 1_024 * 1_024;
 /// A write that shrinks the stored data may leave this many bytes of deletions for each freed byte.
 const MAX_TOMBSTONE_RATIO: i64 = 3;
+const DELETIONS_ADVICE: &str = "of remembered deletions; wait until old ones are forgotten";
 
 /// The limits of one prefix, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +21,8 @@ pub struct QuotaLimits {
     deletions: u64,
     /// The allowance for idempotency records.
     records: u64,
+    /// True for a member of a shared folder, who uses the prefix of its owner.
+    is_of_member: bool,
 }
 
 impl From<&NodeConfig> for QuotaLimits {
@@ -28,6 +31,7 @@ impl From<&NodeConfig> for QuotaLimits {
             stored: config.user_quota_mib.saturating_mul(MIB),
             deletions: config.remember_deletions_mib.saturating_mul(MIB / 2),
             records: config.idempotency_keys_mib.saturating_mul(2 * MIB),
+            is_of_member: false,
         }
     }
 }
@@ -45,7 +49,19 @@ impl QuotaLimits {
             stored,
             deletions: allowance(self.deletions),
             records: allowance(self.records),
+            ..self
         })
+    }
+
+    /// Returns the limits for a member of a shared folder. They leave half to the owner.
+    #[must_use]
+    pub const fn for_member(self) -> Self {
+        Self {
+            stored: self.stored / 2,
+            deletions: self.deletions / 2,
+            records: self.records / 2,
+            is_of_member: true,
+        }
     }
 
     /// Returns the size of stored and deleted data at which a prefix is exhausted.
@@ -60,6 +76,11 @@ impl QuotaLimits {
         exceeds(usage.total_bytes(), self.max_total_bytes())
     }
 
+    /// Returns true if the prefix is over its quota, or exhausted.
+    pub(super) fn is_full(self, usage: Usage) -> bool {
+        exceeds(usage.stored_bytes, self.stored) || self.is_exhausted(usage)
+    }
+
     /// Refuses a command that has made `change`, after which `prefix` has `usage`.
     pub(super) fn check(
         self,
@@ -70,8 +91,13 @@ impl QuotaLimits {
     ) -> Result<(), ServiceError> {
         let refuse = |is_allowance, limit: u64, advice: &str| {
             let name = if is_allowance { "allowance" } else { "quota" };
+            let part = if self.is_of_member {
+                " for the members of its folders"
+            } else {
+                ""
+            };
             let detail = format!(
-                "this write exceeds the {name} of {prefix:?}, which is {limit} bytes {advice}, or \
+                "this write exceeds the {name} of {prefix:?}{part}, which is {limit} bytes {advice}, or \
                  ask an admin for a larger quota"
             );
             Err(ServiceError::QuotaExceeded {
@@ -82,6 +108,13 @@ impl QuotaLimits {
         if change.record_bytes > 0 && exceeds(usage.record_bytes, self.records) {
             let advice = "of idempotency keys; wait until old ones expire";
             return refuse(true, self.records, advice);
+        }
+        // The owner may always delete stored data. A member could fill the allowance that way.
+        if self.is_of_member
+            && change.remembered_bytes > 0
+            && exceeds(usage.remembered_bytes, self.deletions)
+        {
+            return refuse(true, self.deletions, DELETIONS_ADVICE);
         }
         // Some deletions also write a value, for example that of a set with a lifetime.
         let freed_bytes = -change.stored_bytes;
@@ -101,8 +134,7 @@ impl QuotaLimits {
         let lacks_space = (adds_data && exceeds(usage.remembered_bytes, self.deletions))
             || (!only_frees_data && self.is_exhausted(usage - change));
         if grows && lacks_space {
-            let advice = "of remembered deletions; wait until old ones are forgotten";
-            return refuse(true, self.deletions, advice);
+            return refuse(true, self.deletions, DELETIONS_ADVICE);
         }
         Ok(())
     }

@@ -1,7 +1,10 @@
 //! Reads: what a client can see of the data that this node holds at one moment.
+//!
+//! The reads of a [`Reader`] check the rights of the client, and write their entries to the audit
+//! log. Code that uses its `view` or [`Reader::page`] must do both itself.
 
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, Role};
 use grapevine_store::break_if;
 
 use crate::{Caller, DataView, Page, PageBuilder, PageRequest, ServiceError};
@@ -31,19 +34,39 @@ impl Reader {
         }
     }
 
+    /// Returns the reader for reads whose results the client does not get, or that are no data of
+    /// users. They are not in the audit log.
+    #[must_use]
+    pub fn without_read_audit(mut self) -> Self {
+        self.caller.stop_read_audit();
+        self
+    }
+
     /// Returns an entity; an empty one if nothing is stored.
     pub fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
+        let entity = self.unaudited_entity(id)?;
+        if self.caller.is_audited(Role::Read) {
+            let audited = self.caller.begin_read("get").with_entity(id);
+            audited.end_read(entity.is_visible().into());
+        }
+        Ok(entity)
+    }
+
+    /// Like [`Self::entity`], for one step of a read that has its own entry in the audit log.
+    #[inline]
+    pub fn unaudited_entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
         self.caller.check(id)?;
         Ok(self.view.entity(id)?.unwrap_or_default())
     }
 
     /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other
-    /// effect.
+    /// effect. It can run more than once, so its reads are not in the audit log.
     pub async fn page<T: Send + 'static>(
-        self,
+        mut self,
         limit: usize,
         read: impl Fn(&Self) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
+        self.caller.stop_read_audit();
         let caller = self.caller.clone();
         caller
             .long_read(move || {
@@ -64,7 +87,9 @@ impl Reader {
         + 'static,
     ) -> Result<Page, ServiceError> {
         let ranges = self.caller.narrow_list(collection, &request.prefix)?;
-        self.page(request.limit, move |reader| {
+        let audited = self.caller.begin_read("list");
+        let audited = audited.with_prefix(Some(collection), &request.prefix);
+        let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             page.fill(&ranges, request.after.as_deref(), |page, range, listing| {
                 Ok(reader.view.list(listing, &mut |id, entity| {
@@ -75,7 +100,7 @@ impl Reader {
                 })?)
             })?;
             page.finish()
-        })
-        .await
+        });
+        audited.record_page(page.await)
     }
 }

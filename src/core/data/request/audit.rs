@@ -1,51 +1,112 @@
-//! The audit log: who changed what, and from where, as events under the target `audit`.
+//! The audit log: who changed or read what, and from where, as events under the target `audit`.
 //!
-//! An entry has the operation, the collection and the key, the id and the role of the access token
-//! (`open` without one), the address of the client and of a trusted proxy, the id of the request
-//! and the outcome. It never has a token or a value.
+//! An entry has the operation, the collection and the key or prefix, the id and the role of the
+//! access token (`open` without one), the address of the client and of a trusted proxy, the id of
+//! the request and the outcome. That of a read also has the number of items. An entry never has a
+//! token or a value, and so no filter, search term or member of a set.
 //!
 //! A refused request has an entry with the operation `access`, because it is refused before its
 //! operation begins.
 
-use std::fmt::Debug;
-
 use grapevine_access::{Principal, RequestSource};
 use grapevine_config::AuditLog;
-use grapevine_model::EntityId;
+use grapevine_model::{Collection, EntityId};
 
-use crate::ServiceError;
+use crate::{Page, ServiceError};
 
 /// An operation of a client, with its entry in the log. The entry is written when this value is
 /// dropped, so a cancelled request has one too.
-#[derive(Debug)]
+///
+/// If the log does not record the operation, this is a null pointer, and no method does any work.
+/// The default is such an entry.
+#[derive(Debug, Default)]
 #[must_use]
-pub struct AuditEntry {
-    /// `None` if the log does not record this operation.
-    client: Option<(RequestSource, Principal)>,
+pub struct AuditEntry(Option<Box<Line>>);
+
+#[derive(Debug)]
+struct Line {
+    source: RequestSource,
+    /// `None` if the client's token was refused.
+    principal: Option<Principal>,
     operation: &'static str,
-    id: Option<EntityId>,
+    collection: Option<Collection>,
+    key: Option<String>,
+    prefix: Option<String>,
+    items: Option<usize>,
     outcome: &'static str,
 }
 
 impl AuditEntry {
-    pub(crate) const fn new(
-        client: Option<(RequestSource, Principal)>,
+    #[cold]
+    pub(crate) fn new(
+        source: &RequestSource,
+        principal: Option<&Principal>,
         operation: &'static str,
     ) -> Self {
-        Self {
-            client,
+        Self(Some(Box::new(Line {
+            source: source.clone(),
+            principal: principal.cloned(),
             operation,
-            id: None,
+            collection: None,
+            key: None,
+            prefix: None,
+            items: None,
             outcome: "unknown",
+        })))
+    }
+
+    /// Names the entity that the operation changes or reads. A member stands for its set.
+    #[inline]
+    pub fn with_entity(mut self, id: &EntityId) -> Self {
+        if let Some(line) = &mut self.0 {
+            line.collection = Some(id.collection());
+            line.key = Some(id.display_key().to_owned());
+        }
+        self
+    }
+
+    /// Names the key that the operation reads: in one collection, or with `None` in all.
+    #[inline]
+    pub fn with_key(mut self, collection: Option<Collection>, key: &str) -> Self {
+        if let Some(line) = &mut self.0 {
+            line.collection = collection;
+            line.key = Some(key.to_owned());
+        }
+        self
+    }
+
+    /// Like [`Self::with_key`], for all keys that begin with `prefix`.
+    #[inline]
+    pub fn with_prefix(mut self, collection: Option<Collection>, prefix: &str) -> Self {
+        if let Some(line) = &mut self.0 {
+            line.collection = collection;
+            line.prefix = Some(prefix.to_owned());
+        }
+        self
+    }
+
+    /// Counts items that a read returns. A download that is cut off then still has their number.
+    #[inline]
+    pub fn add_items(&mut self, items: usize) {
+        if let Some(line) = &mut self.0 {
+            *line.items.get_or_insert(0) += items;
         }
     }
 
-    /// Names the entity that the operation changes.
-    pub fn with_entity(mut self, id: &EntityId) -> Self {
-        if self.client.is_some() {
-            self.id = Some(id.clone());
-        }
-        self
+    /// Ends a read that returns so many items.
+    #[inline]
+    pub fn end_read(mut self, items: usize) {
+        self.add_items(items);
+        self.end_with(true);
+    }
+
+    /// Ends the read of a page with `result`, and returns it.
+    pub fn record_page<P>(
+        mut self,
+        result: Result<Page<P>, ServiceError>,
+    ) -> Result<Page<P>, ServiceError> {
+        self.add_items(result.as_ref().map_or(0, |page| page.items.len()));
+        self.record(result)
     }
 
     /// Ends the operation with `result`.
@@ -61,20 +122,28 @@ impl AuditEntry {
 
     /// Forgets an operation that was not tried. It writes no entry.
     pub fn forget(mut self) {
-        self.client = None;
+        self.0 = None;
     }
 
     /// Ends the operation.
-    pub fn end_with(mut self, is_done: bool) {
-        self.outcome = if is_done { "done" } else { "not done" };
+    #[inline]
+    pub fn end_with(self, is_done: bool) {
+        self.end_as(if is_done { "done" } else { "not done" });
+    }
+
+    #[inline]
+    fn end_as(mut self, outcome: &'static str) {
+        if let Some(line) = &mut self.0 {
+            line.outcome = outcome;
+        }
     }
 }
 
 impl Drop for AuditEntry {
+    #[inline]
     fn drop(&mut self) {
-        if let Some((source, principal)) = &self.client {
-            let id = self.id.as_ref();
-            write(source, Some(principal), self.operation, id, self.outcome);
+        if let Some(line) = &self.0 {
+            line.write();
         }
     }
 }
@@ -86,39 +155,46 @@ pub(super) fn refused(
     by: Option<&Principal>,
     id: Option<&EntityId>,
 ) {
-    if log != AuditLog::Off {
-        write(source, by, "access", id, "refused");
+    if log == AuditLog::Off {
+        return;
     }
+    let mut entry = AuditEntry::new(source, by, "access");
+    if let Some(id) = id {
+        entry = entry.with_entity(id);
+    }
+    entry.end_as("refused");
 }
 
-fn write(
-    source: &RequestSource,
-    by: Option<&Principal>,
-    operation: &str,
-    id: Option<&EntityId>,
-    outcome: &str,
-) {
-    let grant = by.and_then(Principal::grant);
-    let token = grant.map_or_else(|| "-".to_owned(), |grant| grant.id().to_string());
-    let (role, user) = match by {
-        None => ("none", None),
-        Some(Principal::Owner) => ("owner", None),
-        Some(Principal::Open) => ("open", None),
-        Some(Principal::By(grant)) => (grant.role().name(), None),
-        Some(Principal::User(user)) => ("user", Some(user.grant().name())),
-    };
-    tracing::info!(
-        target: "audit",
-        request_id = %source.id,
-        token,
-        role,
-        user,
-        client = %source.client,
-        proxy = source.client.proxy().map(tracing::field::display),
-        operation,
-        collection = id.map(|id| id.collection().name()),
-        key = id.map(EntityId::display_key),
-        outcome,
-        "{outcome}",
-    );
+impl Line {
+    fn write(&self) {
+        let by = self.principal.as_ref();
+        let grant = by.and_then(Principal::grant);
+        let token = grant.map_or_else(|| "-".to_owned(), |grant| grant.id().to_string());
+        let (role, user) = match by {
+            None => ("none", None),
+            Some(Principal::Owner) => ("owner", None),
+            Some(Principal::Open) => ("open", None),
+            Some(Principal::By(grant)) => (grant.role().name(), None),
+            Some(Principal::User(user)) => ("user", Some(user.grant().name())),
+        };
+        let outcome = self.outcome;
+        // The client chooses key and prefix. As strings, and not with `%`, they are quoted and
+        // escaped in each log format, so they can forge neither a field nor a line.
+        tracing::info!(
+            target: "audit",
+            request_id = %self.source.id,
+            token,
+            role,
+            user,
+            client = %self.source.client,
+            proxy = self.source.client.proxy().map(tracing::field::display),
+            operation = self.operation,
+            collection = self.collection.map(Collection::name),
+            key = self.key.as_deref(),
+            prefix = self.prefix.as_deref(),
+            items = self.items,
+            outcome,
+            "{outcome}",
+        );
+    }
 }

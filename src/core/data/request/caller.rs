@@ -4,10 +4,14 @@ use std::{borrow::Cow, sync::Arc};
 
 use grapevine_access::{
     AccessEnded, Account, Guard, LimitExceeded, LimitKind, Principal, RequestSource, SharePermit,
+    User,
 };
 use grapevine_api::Ticket;
 use grapevine_config::AuditLog;
-use grapevine_model::{Collection, EntityId, Grant, GrantId, Limit, Role, Scope, ScopePrefixes};
+use grapevine_model::{
+    Collection, EntityId, Grant, GrantDraft, GrantId, Limit, Right, Role, Scope, ScopePrefixes,
+    SharedFolder,
+};
 use grapevine_store::WriteMode;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
 
@@ -18,6 +22,8 @@ use crate::{AuditEntry, Clients, LongReads, ServiceError, WriteTracker, request:
 pub struct Caller {
     /// The identity of the client, from which its rights follow.
     pub principal: Principal,
+    /// The grant of `principal`, with the shared folders that this request has named.
+    pub(super) extended_grant: Option<Arc<Grant>>,
     pub(crate) source: RequestSource,
     /// `None` if the client is no user.
     pub account: Option<Arc<Account>>,
@@ -28,7 +34,7 @@ pub struct Caller {
     pub(crate) long_reads: Arc<LongReads>,
     /// The wall clock of this node, by which tokens and data expire.
     pub clock: Arc<dyn WallClock>,
-    /// The changes that the audit log records.
+    /// The operations that the audit log records.
     pub(crate) audit: AuditLog,
     /// The write concern and the writes so far. Without it, one replica is enough.
     pub(crate) tracker: Option<WriteTracker>,
@@ -45,6 +51,7 @@ impl Caller {
             account: clients.users.account(&principal, &source),
             connection: None,
             principal,
+            extended_grant: None,
             source,
             guard: clients.guard.clone(),
             long_reads: clients.long_reads.clone(),
@@ -88,6 +95,41 @@ impl Caller {
         let grant = self.grant()?;
         let is_of_scoped_leaf = grant.leaf().is_some() && self.guard.is_scoped();
         (grant.scope().is_limited() || is_of_scoped_leaf).then(|| grant.id())
+    }
+
+    /// Returns the user of a JWT, if somebody could share a folder with them.
+    #[must_use]
+    pub fn possible_member(&self) -> Option<&User> {
+        let Principal::User(user) = &self.principal else {
+            return None;
+        };
+        (!user.shared_folders().is_empty()).then_some(user)
+    }
+
+    /// Returns the folder of a key or a prefix, if only a share could give `role` there.
+    #[must_use]
+    pub fn needed_folder(&self, role: Role, key: &str) -> Option<SharedFolder> {
+        let folder = self.possible_member()?.shared_folders().folder_of(key)?;
+        let allows = |collection: &Collection| self.scope().allows_prefix(role, *collection, key);
+        (!folder.collections.iter().all(allows)).then_some(folder)
+    }
+
+    /// Adds the rights that the guards of folders give to this user, for this request.
+    pub fn add_rights(&mut self, added: impl IntoIterator<Item = Right>) {
+        let Some(grant) = self.grant() else {
+            return;
+        };
+        let Scope::Many(own) = grant.scope() else {
+            return;
+        };
+        let rights: Vec<Right> = own.iter().cloned().chain(added).collect();
+        let draft = GrantDraft {
+            role: Right::highest_role(&rights),
+            scope: Scope::Many(rights),
+            ..grant.to_draft()
+        };
+        let extended = Grant::transient(grant.id(), draft, grant.created_ms());
+        self.extended_grant = Some(Arc::new(extended));
     }
 
     /// Returns the rate, the shares and the turns of the client, if it is a user.
@@ -185,10 +227,15 @@ impl Caller {
     /// Refuses a client whose token has `role`, or a higher one, for no key.
     pub fn require(&self, role: Role) -> Result<(), ServiceError> {
         match self.grant() {
+            // A folder may give the role. The check of each key decides that.
+            Some(_) if role <= Role::Write && self.possible_member().is_some() => Ok(()),
             Some(grant) if grant.role() < role => {
                 let own = grant.role();
+                // A batch needs only `add` to begin, but most of its writes need more.
+                let higher = if role == Role::Add { " or write" } else { "" };
                 let detail = format!(
-                    "this request needs a token with the role {role}; the role of this token is {own}"
+                    "this request needs a token with the role {role}{higher}; the role of this \
+                     token is {own}"
                 );
                 Err(self.refuse(None, detail))
             }
@@ -197,6 +244,13 @@ impl Caller {
             }
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Like [`Self::require`], but also refuses a user whom only an unnamed folder may give `role`.
+    pub(crate) fn require_any_key(&self, role: Role) -> Result<(), ServiceError> {
+        let limits = self.scope().limits(role);
+        let has_key = limits.is_none_or(|mut limits| limits.next().is_some());
+        self.ensure_token(has_key, role, None)
     }
 
     /// A client without a token is an admin only if the cluster is known to have no tokens.
@@ -348,10 +402,10 @@ impl Caller {
         self.grant().map_or(&Scope::All, |grant| grant.scope())
     }
 
-    /// Returns the rights of the client's token, if it has one.
+    /// Returns the rights of the client's token and of its shared folders, if it has a token.
     #[must_use]
     pub fn grant(&self) -> Option<&Arc<Grant>> {
-        self.principal.grant()
+        self.extended_grant.as_ref().or(self.principal.grant())
     }
 
     /// Returns a short digest of the id of the access token, or zeros without a token.
@@ -362,18 +416,36 @@ impl Caller {
 
     /// Returns true if the log records operations that need `role`.
     #[must_use]
+    #[inline]
     pub fn is_audited(&self, role: Role) -> bool {
         match self.audit {
             AuditLog::Off => false,
             AuditLog::Admin => role == Role::Admin,
             AuditLog::Writes => role >= Role::Write,
+            AuditLog::Reads => true,
         }
     }
 
     /// Begins an operation that needs `role`.
+    #[inline]
     pub fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
-        let client = || (self.source.clone(), self.principal.clone());
-        AuditEntry::new(self.is_audited(role).then(client), operation)
+        if self.is_audited(role) {
+            AuditEntry::new(&self.source, Some(&self.principal), operation)
+        } else {
+            AuditEntry::default()
+        }
+    }
+
+    /// Begins a read whose result goes to the client.
+    #[inline]
+    pub fn begin_read(&self, operation: &'static str) -> AuditEntry {
+        self.begin(Role::Read, operation)
+    }
+
+    /// Leaves the further reads out of the audit log. Writes and refusals are still logged.
+    #[inline]
+    pub(crate) fn stop_read_audit(&mut self) {
+        self.audit = self.audit.min(AuditLog::Writes);
     }
 
     /// Refuses the request unless both the token and the scope of this node allow it.

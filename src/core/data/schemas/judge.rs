@@ -4,7 +4,7 @@
 //! Replication, `load`, `recover` and the node's own writes do not come here.
 
 use std::{
-    cell::RefCell,
+    cell::{OnceCell, RefCell},
     collections::{BTreeMap, BTreeSet},
     fmt::Debug,
 };
@@ -12,9 +12,8 @@ use std::{
 use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, OrMapWrite};
 use grapevine_model::{
-    Collection, EntityId, EntityVersion, Grant, Stamp,
+    Collection, EntityId, EntityVersion, Grant, Mutation, Stamp,
     map::{FieldValue, Map, MapEdit, ProposedRecord, pointer},
-    merged,
 };
 use grapevine_store::Edit;
 use serde_json::Value;
@@ -74,6 +73,7 @@ impl<'a> RecordJudge<'a> {
         schemas: &'a RecordSchemas,
         id: &'a EntityId,
         grant: Option<&Grant>,
+        is_user: bool,
         now_ms: u64,
     ) -> Result<Self, ServiceError> {
         if id.collection() != Collection::Maps || !schemas.applies_to(id.key()) {
@@ -96,7 +96,7 @@ impl<'a> RecordJudge<'a> {
                 rules.stamps.insert(name, *stamp);
                 rules.reserved.push(name.clone());
             }
-            if grant.is_some_and(Grant::is_user) {
+            if is_user {
                 rules.reserved.extend_from_slice(&definition.read_only);
                 rules.is_protected |= !definition.is_deletable;
                 rules.is_immutable |= definition.is_immutable;
@@ -132,12 +132,8 @@ impl<'a> RecordJudge<'a> {
     }
 
     /// Returns the cells to store for a write: with the stamps, and without the read-only fields.
-    pub fn admit(
-        &self,
-        edit: &Edit<'_>,
-        cells: Vec<FieldCell>,
-    ) -> Result<Vec<FieldCell>, ServiceError> {
-        self.admit_edit(edit, cells, None)
+    pub fn admit(&self, edit: &Edit<'_>, cells: Vec<FieldCell>) -> Result<Mutation, ServiceError> {
+        self.admit_edit(edit, cells.into(), None)
     }
 
     /// Refuses a transaction if `entity`, its result, still has some of the `deferred` errors.
@@ -164,9 +160,9 @@ impl<'a> RecordJudge<'a> {
     pub(crate) fn admit_edit(
         &self,
         edit: &Edit<'_>,
-        mut cells: Vec<FieldCell>,
+        mut cells: Mutation,
         offline: Option<OfflineFacts<'_>>,
-    ) -> Result<Vec<FieldCell>, ServiceError> {
+    ) -> Result<Mutation, ServiceError> {
         let Some(rules) = self.0.as_ref().filter(|_| !cells.is_empty()) else {
             return Ok(cells);
         };
@@ -175,14 +171,21 @@ impl<'a> RecordJudge<'a> {
         let mut errors = write.reserved_errors(&cells);
         if rules.is_immutable && errors.is_empty() && !write.is_plain_creation(&cells) {
             let is_repeat = write.is_repeat(&cells);
-            cells.retain(|cell| cell.field.is_edit_marker());
+            cells.cells_mut().retain(|cell| cell.field.is_edit_marker());
             return is_repeat.then_some(cells).ok_or_else(immutable);
         }
         if !rules.reserved.is_empty() {
-            OrMapWrite::omit_fields(&mut cells, |name| rules.is_reserved(name));
-            cells.extend(write.stamp_cells(&cells));
+            // Most writes name no reserved field, and so keep their merged entity.
+            let mut allowed = cells.to_vec();
+            OrMapWrite::omit_fields(&mut allowed, |name| rules.is_reserved(name));
+            if allowed != *cells {
+                cells = allowed.into();
+            }
+            for stamp in write.stamp_cells(&cells) {
+                cells.push(stamp);
+            }
         }
-        errors.extend(write.value_errors(&cells)?);
+        errors.extend(write.value_errors(cells.after(edit.entity))?);
         if errors.is_empty() {
             Ok(cells)
         } else {
@@ -211,7 +214,10 @@ struct JudgedWrite<'a> {
     edit: &'a Edit<'a>,
     offline: Option<OfflineFacts<'a>>,
     before: Option<Map<'a>>,
-    proposed: ProposedRecord,
+    /// The entity with the cells of the client, before the judge changes them.
+    requested: Entity,
+    /// Only a write with errors, hidden values or reserved fields needs it.
+    proposed: OnceCell<ProposedRecord>,
     /// True if the record has a visible field afterwards, apart from the stamps.
     remains: bool,
 }
@@ -220,11 +226,11 @@ impl<'a> JudgedWrite<'a> {
     fn new(
         rules: &'a Rules<'a>,
         edit: &'a Edit<'a>,
-        cells: &[FieldCell],
+        cells: &Mutation,
         offline: Option<OfflineFacts<'a>>,
     ) -> Self {
-        let after = merged(edit.entity, cells);
-        let remains = Map::read(&after, rules.now_ms).is_some_and(|map| {
+        let requested = cells.after(edit.entity).clone();
+        let remains = Map::read(&requested, rules.now_ms).is_some_and(|map| {
             map.fields()
                 .any(|(name, _)| !rules.stamps.contains_key(name))
         });
@@ -233,9 +239,15 @@ impl<'a> JudgedWrite<'a> {
             edit,
             offline,
             before: Map::read(edit.entity, rules.now_ms),
-            proposed: ProposedRecord::new(&after, edit.dot, rules.now_ms),
+            requested,
+            proposed: OnceCell::new(),
             remains,
         }
+    }
+
+    fn proposed(&self) -> &ProposedRecord {
+        self.proposed
+            .get_or_init(|| ProposedRecord::new(&self.requested, self.edit.dot, self.rules.now_ms))
     }
 
     /// Refuses a deletion or a lifetime, which could hide a value that has not arrived yet.
@@ -282,7 +294,7 @@ impl<'a> JudgedWrite<'a> {
     fn is_repeat(&self, cells: &[FieldCell]) -> bool {
         let map = OrMapView::new(self.edit.entity);
         let now_ms = self.rules.now_ms;
-        let written = self.proposed.fields.iter();
+        let written = self.proposed().fields.iter();
         let original_rank = written
             .filter(|name| !self.rules.is_reserved(name))
             .flat_map(|name| map.writes(name, now_ms))
@@ -291,7 +303,7 @@ impl<'a> JudgedWrite<'a> {
         let is_creation = creates_record(cells);
         let is_added_later = |name: &str| {
             is_creation
-                && !self.proposed.fields.contains(name)
+                && !self.proposed().fields.contains(name)
                 && original_rank.is_some_and(|rank| {
                     map.writes(name, now_ms).all(|entry| entry.cell.rank > rank)
                 })
@@ -303,7 +315,8 @@ impl<'a> JudgedWrite<'a> {
             record
         };
         let before = self.rules.visible(self.edit.entity).map(user_fields);
-        !self.proposed.fields.is_empty() && before == Some(user_fields(self.proposed.json.clone()))
+        !self.proposed().fields.is_empty()
+            && before == Some(user_fields(self.proposed().json.clone()))
     }
 
     fn has_read_only_value(&self) -> bool {
@@ -323,7 +336,7 @@ impl<'a> JudgedWrite<'a> {
         let errors = reserved.into_iter().filter_map(|name| {
             let (is_refused, reason) = if self.rules.stamps.contains_key(name) {
                 // Beside other fields, it is usually an old stamp that the client sends back.
-                let is_deletion = !self.remains && self.proposed.fields.is_empty();
+                let is_deletion = !self.remains && self.proposed().fields.is_empty();
                 (others.is_empty() && !is_deletion, "is set by the node")
             } else {
                 let is_ignored = self.may_repeat_old_value(name) || self.is_default(name, cells);
@@ -344,18 +357,18 @@ impl<'a> JudgedWrite<'a> {
         // A creation can be repeated after the field has got a value.
         (creates_record(cells) || is_absent)
             && defaults.any(|(field, default)| {
-                field == name && is_same(default, &self.proposed.json[name])
+                field == name && is_same(default, &self.proposed().json[name])
             })
     }
 
     /// Returns false if the cells of the field `name` only repeat its value, or its absence.
     fn changes(&self, name: &str) -> bool {
-        if !self.proposed.fields.contains(name) {
+        if !self.proposed().fields.contains(name) {
             let map = OrMapView::new(self.edit.entity);
             return map.get(name, self.rules.now_ms).is_some();
         }
         let current = self.before.as_ref().and_then(|map| map.get(name));
-        current.is_none_or(|value| !is_same(&value.to_json(), &self.proposed.json[name]))
+        current.is_none_or(|value| !is_same(&value.to_json(), &self.proposed().json[name]))
     }
 
     /// Returns true for an offline edit whose client has read another state of the field `name`.
@@ -371,25 +384,35 @@ impl<'a> JudgedWrite<'a> {
     }
 
     /// Returns the changes of the stamps. `cells` are those of the other fields.
-    fn stamp_cells(&self, cells: &[FieldCell]) -> Vec<FieldCell> {
+    fn stamp_cells(&self, cells: &Mutation) -> Vec<FieldCell> {
         let Self { rules, edit, .. } = *self;
-        let after = merged(edit.entity, cells);
-        let map = OrMapView::new(&after);
-        let has_values = !self
-            .proposed
-            .fields
-            .iter()
-            .all(|name| rules.is_reserved(name));
+        let after = cells.after(edit.entity);
+        let map = OrMapView::new(after);
+        let has_values = || {
+            !self
+                .proposed()
+                .fields
+                .iter()
+                .all(|name| rules.is_reserved(name))
+        };
         // An edit can reach this node before its record. The edit is hidden until the record
         // arrives, but it needs its editor stamp now.
-        let is_hidden_edit = has_values && !map.is_created(rules.now_ms);
+        let is_hidden_edit = !map.is_created(rules.now_ms) && has_values();
         let mut write = map.write(edit.dot, edit.time, rules.now_ms);
         write.resume();
+        // The values of an offline edit get the deadline of its version, which can be invented. The
+        // record changes when they expire, so the stamp must stay.
+        let expires_early = self.offline.is_some() && write.outlive_others();
         let author = FieldValue::Bytes(rules.author.clone().into_bytes());
         // An offline edit can lose against a later value. It counts only if the visible record
         // changes.
         let is_edited = || match self.offline {
-            Some(_) => rules.visible(&after) != rules.visible(edit.entity),
+            Some(_) => {
+                let before = Map::read(edit.entity, rules.now_ms);
+                let after = Map::read(after, rules.now_ms);
+                let before = before.iter().flat_map(Map::fields);
+                expires_early || !before.eq(after.iter().flat_map(Map::fields))
+            }
             None => cells.iter().any(|cell| cell.field.map_field().is_some()),
         };
         for (&name, stamp) in &rules.stamps {
@@ -414,28 +437,34 @@ impl<'a> JudgedWrite<'a> {
         write.finish()
     }
 
-    /// Returns the errors that the final `cells` add, and those in the values of the client. Other
-    /// errors do not refuse the write, so a client can correct an invalid record field by field.
-    fn value_errors(&self, cells: &[FieldCell]) -> Result<Vec<SchemaError>, ServiceError> {
+    /// Returns the errors that the write adds, and those in the values of the client. Other errors
+    /// do not refuse it, so a client can correct an invalid record field by field. `result` is the
+    /// entity as it would be stored.
+    fn value_errors(&self, result: &Entity) -> Result<Vec<SchemaError>, ServiceError> {
         let rules = self.rules;
-        let after = rules.visible(&merged(self.edit.entity, cells));
+        let map = Map::read(result, rules.now_ms);
+        let after = map.as_ref().map(|map| Value::from(map.to_json()));
         let mut new_errors = rules.errors(after.as_ref())?;
+        // The usual write gives a valid record, which has each sent value as it was sent.
+        if new_errors.is_empty() && map.is_some_and(|map| map.shows_plainly(self.edit.dot)) {
+            return Ok(new_errors);
+        }
         let errors_after_write: BTreeSet<_> = new_errors.iter().cloned().collect();
         // A sent value can be hidden, for example by a later write. It may become visible later, so
         // we also check the record with the sent values in it.
         let mut proposed = after
             .clone()
             .unwrap_or_else(|| serde_json::Map::new().into());
-        for name in &self.proposed.fields {
+        for name in &self.proposed().fields {
             if !rules.is_reserved(name) {
-                proposed[name] = self.proposed.json[name].clone();
+                proposed[name] = self.proposed().json[name].clone();
             }
         }
         // An offline patch can arrive before its record. A `null` in the patch removes nothing yet,
         // but will remove the field later. So we read these removals from the patch itself.
         let early_edit = self.offline.filter(|_| self.before.is_none());
         let early_patch = early_edit.and_then(|facts| facts.json.get("patch"));
-        let sends_no_values = self.proposed.fields.is_empty() && early_patch.is_none();
+        let sends_no_values = self.proposed().fields.is_empty() && early_patch.is_none();
         let mut errors_in_sent_values = if sends_no_values || after.as_ref() == Some(&proposed) {
             new_errors.clone()
         } else {
@@ -452,7 +481,7 @@ impl<'a> JudgedWrite<'a> {
             errors_in_sent_values.retain(|error| {
                 let path = format!("{}/", error.path);
                 let change = early_patch.and_then(|patch| patch.pointer(&error.path));
-                (self.proposed.names(&error.path) || change.is_some_and(Value::is_null))
+                (self.proposed().names(&error.path) || change.is_some_and(Value::is_null))
                     && !reserved.iter().any(|field| path.starts_with(field))
             });
         }

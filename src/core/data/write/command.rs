@@ -217,8 +217,8 @@ impl Write {
                 Some((topic, _)) => caller.check_all_for(role, Collection::Topics, &topic.prefix()),
                 None => caller.check_for(role, &self.id),
             },
-            // The key belongs to the access token.
-            Command::ReserveKey(_) => Ok(()),
+            // The key belongs to the access token, but its record needs a prefix with a quota.
+            Command::ReserveKey(_) => caller.require_any_key(role),
             Command::Feature(command) => command.authorize(&self.id, caller),
             Command::Transaction(writes) => {
                 writes.iter().try_for_each(|write| write.authorize(caller))

@@ -5,7 +5,9 @@
 //! ([`Fence`]). These checks run in the commit, and refuse the writes that would be lost.
 
 use grapevine_crdt::raw::{Entity, Fence, MAX_LEASE_BYTES};
-use grapevine_model::{Collection, EntityId, HolderRecord, Role, TOKEN_LIMIT, UnbindRules};
+use grapevine_model::{
+    Collection, EntityId, HolderRecord, Mutation, Role, TOKEN_LIMIT, UnbindRules,
+};
 use grapevine_store::{BatchWriter, Rows, read_entity};
 
 use crate::{Caller, ServiceError};
@@ -111,9 +113,8 @@ pub fn record_holder(
         return Ok(record.accepts(holder));
     }
     let fence = holder.in_epoch(record.0.epoch());
-    Ok(
-        batch.write_under(Some(&fence), &holder_id(&holder.lease)?, |edit| {
-            Ok::<_, ServiceError>((vec![HolderRecord::cell(edit.dot, edit.time)], true))
-        })?,
-    )
+    Ok(batch.write(&holder_id(&holder.lease)?, |edit| {
+        let cells = Mutation::from(vec![HolderRecord::cell(edit.dot, edit.time)]);
+        Ok::<_, ServiceError>((cells.under(Some(fence)), true))
+    })?)
 }

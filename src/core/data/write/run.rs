@@ -16,6 +16,7 @@ use crate::{
     collections::sets::commands::refuse_large_sets,
     idempotency::keyed_request::reserve_key,
     offline::{command::EditDots, transaction::run_edit_transaction},
+    quota::check::MemberChange,
 };
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
@@ -145,8 +146,15 @@ impl Write {
             .map(OfflineCommand::edit_dots)
             .collect();
         let edit_target = self.is_client_edit().then_some(&self.id);
+        let is_transaction = matches!(self.command, Command::Transaction(_));
+        let guards = request
+            .quotas
+            .as_ref()
+            .map(|quotas| quotas.guards_in(&self));
+        let guards = guards.unwrap_or_default();
         let outcome: Outcome = batch.atomically(|batch| {
             let mut writer = CommandWriter::new(batch.reborrow(), request, fence);
+            let members_before = writer.read_members(&guards)?;
             let reply = run(
                 self.command,
                 &self.id,
@@ -160,7 +168,9 @@ impl Write {
                 return Err(StoreError::Overloaded.into());
             }
             let mut reply = reply?;
-            writer.check_quotas(edit_target)?;
+            let members_after = writer.read_members(&guards)?;
+            let members = MemberChange::new(&members_before, &members_after, is_transaction);
+            writer.check_quotas(edit_target, members)?;
             if writer.is_replay {
                 reply = Reply::Replayed(Box::new(reply));
             }

@@ -10,26 +10,28 @@ use grapevine_access::CommandTimer;
 use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
-    Collection, EntityId, FeatureName, Grant, Role, Scope, file,
+    Collection, EntityId, FeatureName, FolderMembers, Grant, Mutation, Role, Scope, file,
     json_size::{MAX_ESCAPED_BYTES, adds_too_many_escapes},
     kv,
     map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
     offline_edit::{MAX_EDIT_MARKER_BYTES, cancel_duplicates, has_stale_duplicates},
     set::SetKey,
 };
-use grapevine_store::{BatchWriter, Edit, Rows, TimeUncertainty, read_entity};
+use grapevine_store::{
+    BatchWriter, Edit, LocalWrite, Rows, TimeUncertainty, catch_panic, read_entity,
+};
 
 use super::shared_names;
-use crate::{RecordJudge, RecordSchemas, RequestQuotas, ServiceError, WriteReceipt, write::fences};
+use crate::{
+    RecordJudge, RecordSchemas, RequestQuotas, ServiceError, WriteReceipt,
+    quota::check::MemberChange, write::fences,
+};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
 /// writes wait meanwhile, because there is only one writer.
 pub(crate) const MAX_READ_BYTES: usize = 256 * 1_024 * 1_024;
 /// The approximate size of a cell without its value.
 const MIN_CELL_BYTES: usize = 64;
-
-/// Returns the cells of one write.
-type EditCells<'a> = dyn FnMut(&Edit<'_>) -> Result<Vec<FieldCell>, ServiceError> + 'a;
 
 /// The data that all writes of one request share.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +46,8 @@ pub struct RequestContext {
     pub idempotency_lifetime_ms: u64,
     /// The access token, if the request has one.
     pub grant: Option<Arc<Grant>>,
+    /// True if the rules of schemas for users apply to the client.
+    pub is_user: bool,
     /// The quotas that the writes must meet, if there are any.
     pub quotas: Option<Arc<RequestQuotas>>,
     /// The schemas that this node had when the request came.
@@ -62,7 +66,13 @@ impl RequestContext {
 
     /// Returns the rules for the client's writes to `id`. Only maps with a schema have any.
     pub fn judge<'a>(&'a self, id: &'a EntityId) -> Result<RecordJudge<'a>, ServiceError> {
-        RecordJudge::new(&self.schemas, id, self.grant.as_deref(), self.now_ms)
+        RecordJudge::new(
+            &self.schemas,
+            id,
+            self.grant.as_deref(),
+            self.is_user,
+            self.now_ms,
+        )
     }
 }
 
@@ -145,75 +155,73 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
     }
 
     /// Writes the cells that `edit` returns.
-    pub fn write<T>(
+    pub fn write<M: Into<Mutation>, T>(
         &mut self,
         id: &EntityId,
-        edit: impl FnOnce(&Edit<'_>) -> Result<(Vec<FieldCell>, T), ServiceError>,
+        edit: impl FnOnce(&Edit<'_>) -> Result<(M, T), ServiceError>,
     ) -> Result<T, ServiceError> {
-        let mut edit = Some(edit);
-        let mut value = None;
-        self.write_cells(id, &mut |context| {
-            let (cells, result) = edit.take().expect("the edit runs once")(context)?;
-            value = Some(result);
-            Ok(cells)
-        })?;
-        Ok(value.expect("the edit has run"))
+        let (write, fence) = self.begin_fenced(id)?;
+        let (cells, value) = catch_panic(|| edit(&write.edit(self.all_rows())))??;
+        let mutation = self.admit(&write, cells.into(), fence)?;
+        self.finish(write, mutation)?;
+        Ok(value)
     }
 
-    /// Like [`Self::write`], and compiled once for all commands.
-    fn write_cells(&mut self, id: &EntityId, edit: &mut EditCells<'_>) -> Result<(), ServiceError> {
-        let request = self.context;
+    /// Begins a write that the client's lease, or its lack of one, allows. Also returns its fence.
+    fn begin_fenced<'i>(
+        &mut self,
+        id: &'i EntityId,
+    ) -> Result<(LocalWrite<'i>, Option<Fence>), ServiceError> {
         let fence = self.holder_fence(id)?;
-        let is_immutable = file::is_part(id) && !self.is_recovery;
-        let limits_json = id.collection() == Collection::Maps && !self.is_recovery;
-        let mut missed_epoch = None;
-        self.write_under(fence.as_ref(), id, &mut |context| {
-            // A binding can arrive from an absent node after an admin has unbound its key.
-            if let Some(binding) = context.entity.binding() {
-                let epoch = fences::min_epoch(context.rows, id, binding)?;
-                if binding.epoch < epoch {
-                    missed_epoch = Some(epoch);
-                    return Ok(Vec::new());
-                }
+        let write = self.begin(id)?;
+        let edit = write.edit(self.batch.rows());
+        // A binding can arrive from an absent node after an admin has unbound its key.
+        if let Some(binding) = edit.entity.binding() {
+            let epoch = fences::min_epoch(edit.rows, id, binding)?;
+            if binding.epoch < epoch {
+                self.unbind(id, epoch)?;
+                // Only the write of the client has a receipt.
+                self.written.pop();
+                return self.begin_fenced(id);
             }
-            fences::check(fence.as_ref(), context.entity)?;
-            let others = request.others.as_deref();
-            let rows = others.map_or(context.rows, OtherPartitions::rows);
-            let cells = edit(&Edit { rows, ..*context })?;
-            if is_immutable && file::changes_part(context.entity, &cells, request.now_ms) {
+        }
+        fences::check(fence.as_ref(), edit.entity)?;
+        Ok((write, fence))
+    }
+
+    /// Applies the rules that hold for every command, and returns the mutation to store.
+    fn admit(
+        &self,
+        write: &LocalWrite<'_>,
+        mut cells: Mutation,
+        fence: Option<Fence>,
+    ) -> Result<Mutation, ServiceError> {
+        let request = self.context;
+        let id = write.id();
+        let edit = write.edit(self.batch.rows());
+        let is_map = id.collection() == Collection::Maps;
+        catch_panic(|| {
+            let is_immutable = file::is_part(id) && !self.is_recovery;
+            if is_immutable && file::changes_part(edit.entity, &cells, request.now_ms) {
                 let detail = "a part of a file never changes; attach a new file instead";
                 return Err(ServiceError::conflict(None, detail));
             }
-            if limits_json && adds_too_many_escapes(context.entity, &cells) {
+            if is_map && !self.is_recovery && adds_too_many_escapes(edit.entity, &cells) {
                 let detail = format!(
                     "the map would have more than {MAX_ESCAPED_BYTES} bytes as JSON; use a file"
                 );
                 return Err(ServiceError::too_large(None, detail));
             }
-            if request.scope().is_limited() {
-                shared_names::check(
-                    id,
-                    context,
-                    &cells,
-                    request.scope(),
-                    &request.schemas,
-                    request.now_ms,
-                )?;
-                check_value_count(id, context.entity, &cells)?;
+            let scope = request.scope();
+            if scope.is_limited() {
+                shared_names::check(id, &edit, &cells, scope, &request.schemas, request.now_ms)?;
+                check_value_count(id, edit.entity, &cells)?;
             }
-            if fence.as_ref() > context.entity.fence() && id.collection() == Collection::Maps {
-                return Ok(map_edit(context, request.now_ms).whole(&cells));
+            if is_map && fence.as_ref() > edit.entity.fence() {
+                cells = map_edit(&edit, request.now_ms).whole(&cells).into();
             }
-            Ok(cells)
-        })?;
-        let Some(epoch) = missed_epoch else {
-            return Ok(());
-        };
-        let receipts = self.written.len() - 1;
-        self.unbind(id, epoch)?;
-        // Only the write of the client has a receipt.
-        self.written.truncate(receipts);
-        self.write_cells(id, edit)
+            Ok(cells.under(fence))
+        })?
     }
 
     /// Cancels the stale duplicates of offline edits, so that the next edit does not build on one.
@@ -243,7 +251,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
     /// Writes a key-value or a map again without a lease, in `min_epoch` or later.
     pub(crate) fn unbind(&mut self, id: &EntityId, min_epoch: u64) -> Result<(), ServiceError> {
         let now_ms = self.context.now_ms;
-        self.replace(id, min_epoch, &mut |edit| whole_key(id, edit, now_ms))
+        self.replace(id, min_epoch, |edit| whole_key(id, edit, now_ms))
     }
 
     /// Deletes an entity for a purge, with the cells that `deletion` returns. It needs no lease.
@@ -266,26 +274,27 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         &mut self,
         id: &EntityId,
         min_epoch: u64,
-        edit: &mut EditCells<'_>,
+        edit: impl FnOnce(&Edit<'_>) -> Result<Vec<FieldCell>, ServiceError>,
     ) -> Result<(), ServiceError> {
         let epoch = self.batch.entity(id)?.epoch().saturating_add(1);
-        self.write_under(Some(&Fence::unbound(epoch.max(min_epoch))), id, edit)
+        let fence = Fence::unbound(epoch.max(min_epoch));
+        let write = self.begin(id)?;
+        let cells = catch_panic(|| edit(&write.edit(self.batch.rows())))??;
+        self.finish(write, Mutation::from(cells).under(Some(fence)))
     }
 
-    fn write_under(
-        &mut self,
-        fence: Option<&Fence>,
-        id: &EntityId,
-        edit: &mut EditCells<'_>,
-    ) -> Result<(), ServiceError> {
+    fn begin<'i>(&mut self, id: &'i EntityId) -> Result<LocalWrite<'i>, ServiceError> {
         self.check_reads()?;
-        let receipt = self.batch.write_under(fence, id, |context| {
-            self.read_bytes += bytes_of(context.entity);
-            let cells = edit(&context)?;
-            self.writes_values |= self.context.quotas.is_some() && has_values(id, &cells);
-            let receipt = WriteReceipt::new(id, &context, &cells);
-            Ok::<_, ServiceError>((cells, receipt))
-        })?;
+        let write = self.batch.begin(id)?;
+        self.read_bytes += bytes_of(write.edit(self.batch.rows()).entity);
+        Ok(write)
+    }
+
+    fn finish(&mut self, write: LocalWrite<'_>, cells: Mutation) -> Result<(), ServiceError> {
+        let id = write.id();
+        self.writes_values |= self.context.quotas.is_some() && has_values(id, &cells);
+        let receipt = WriteReceipt::new(id, &write.edit(self.batch.rows()), &cells);
+        self.batch.finish(write, cells)?;
         self.written.push(receipt);
         Ok(())
     }
@@ -330,11 +339,24 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
     pub(crate) fn check_quotas(
         &mut self,
         edit_target: Option<&EntityId>,
+        members: MemberChange,
     ) -> Result<(), ServiceError> {
         match &self.context.quotas {
-            Some(quotas) => quotas.check(&mut self.batch, self.writes_values, edit_target),
+            Some(quotas) => quotas.check(&mut self.batch, self.writes_values, edit_target, members),
             None => Ok(()),
         }
+    }
+
+    /// Returns the members of these guards.
+    pub(crate) fn read_members(
+        &mut self,
+        guards: &[EntityId],
+    ) -> Result<Vec<FolderMembers>, ServiceError> {
+        let read = |id| {
+            let guard = read_entity(self.batch.rows(), id)?.unwrap_or_default();
+            Ok(FolderMembers::read(&guard, self.context.now_ms))
+        };
+        guards.iter().map(read).collect()
     }
 
     /// Returns true if a prefix of `id` has no space for a deletion that frees nothing.

@@ -1,7 +1,10 @@
 //! `/v1/cluster/invitations` and `/v1/cluster/scopes`: how machines join, and which keys they get.
 
 use axum::http::StatusCode;
-use grapevine_api::{InvitationDraft, InvitationInfo, LeafScope, NewInvitation, Page, ScopeBody};
+use grapevine_api::{
+    InvitationDraft, InvitationInfo, LeafScope, NewInvitation, Page, ScopeBody, WritePrefixesBody,
+    WritePrefixesReport,
+};
 use grapevine_model::Collection;
 
 use crate::request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, empty, json, page};
@@ -88,7 +91,7 @@ pub(crate) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiRe
 /// Change what a leaf reads
 ///
 /// The leaf drops the keys that leave its scope, and gets the new ones, at its next sync. It keeps
-/// its unsent writes. Its write prefixes cannot change.
+/// its unsent writes.
 #[utoipa::path(
     put, path = "/v1/cluster/scopes/{name}", tag = "admin: cluster", operation_id = "setScope",
     params((
@@ -106,4 +109,30 @@ pub(crate) async fn set_scope(Path(name): Path<String>, mut request: ApiRequest)
     let invitations = &request.state.invitations;
     let scope = invitations.set_scope(&request.caller, &name, body).await?;
     json(StatusCode::OK, &scope)
+}
+
+/// Add write prefixes to leaves
+///
+/// A leaf gets them at its next sync, and keeps its data. A write prefix can never be removed, so
+/// try the request with `dry_run` first.
+#[utoipa::path(
+    post, path = "/v1/cluster/scopes", tag = "admin: cluster", operation_id = "addWritePrefixes",
+    request_body(
+        content = WritePrefixesBody,
+        example = json!({"all": true, "write": ["points/{name}/"], "dry_run": true})
+    ),
+    responses(
+        (status = 200, body = WritePrefixesReport, description = "The new prefixes"),
+        (status = 404, description = "No leaf with a scope has this name"),
+        (status = 409, description = "A prefix overlaps that of another leaf, a node runs 0.6.0, \
+            or this node is a leaf")
+    )
+)]
+pub(crate) async fn add_write_prefixes(mut request: ApiRequest) -> ApiResult {
+    let body: WritePrefixesBody = request.json().await?;
+    let invitations = &request.state.invitations;
+    let report = invitations
+        .add_write_prefixes(&request.caller, body)
+        .await?;
+    json(StatusCode::OK, &report)
 }

@@ -120,6 +120,11 @@ pub(crate) struct ForgetQuery {
     /// Lock a leaf out, alive or not: also revoke its key, its invitation and its access tokens.
     #[param(value_type = Option<bool>, example = false)]
     revoke: Option<String>,
+    /// With `revoke`, close the leaf with this name: it first refuses writes, and sends its last
+    /// ones. Nothing ends unless it confirms that in this time, such as 30s; at most 60s.
+    #[serde(default)]
+    #[param(value_type = Option<String>, example = "30s")]
+    wait: Wait,
 }
 
 /// Remove a lost member, or lock out a leaf
@@ -148,13 +153,11 @@ pub(crate) struct ForgetQuery {
 )]
 pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest<ForgetQuery>) -> ApiResult {
     if flag("revoke", request.query.revoke.as_deref())? {
-        return ok_json(
-            &request
-                .state
-                .invitations
-                .lock_out(&request.caller, &id)
-                .await?,
-        );
+        let invitations = &request.state.invitations;
+        return ok_json(&match request.query.wait.at_most(MAX_LEAVE_WAIT)? {
+            Some(wait) => invitations.close(&request.caller, &id, wait).await?,
+            None => invitations.lock_out(&request.caller, &id).await?,
+        });
     }
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");

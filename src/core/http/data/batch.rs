@@ -74,6 +74,8 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
         })
     });
     let writes: Vec<WriteBody> = writes.collect::<Result<_, _>>()?;
+    let keys = writes.iter().filter_map(|write| write.key.as_deref());
+    request.resolve_shares(keys.collect()).await?;
     let is_replay = match &key {
         Some(key) => {
             request

@@ -62,7 +62,13 @@ pub struct ConflictPath {
 )]
 pub(crate) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
     let query = &request.query;
-    let filter = read_filter(query.collection.as_deref(), &query.prefix, None, None)?;
+    let filter = read_filter(
+        query.collection.as_deref(),
+        &query.prefix,
+        None,
+        None,
+        false,
+    )?;
     let page_request = PageRequest {
         prefix: filter.prefix,
         ..query.cursor.page(ListKind::Conflicts, query.limit.0)?

@@ -18,6 +18,9 @@ use crate::{
     },
 };
 
+/// A client skips a prefix by appending to it, so `after` can be longer than a key.
+const MAX_AFTER_BYTES: usize = 2_048;
+
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -26,6 +29,10 @@ pub(crate) struct ListQuery {
     #[serde(default)]
     #[param(example = "gr")]
     prefix: String,
+    /// Only the keys that sort after this text, which need not be a key. It cannot be used with
+    /// `order` or `descending`.
+    #[param(max_length = 2048)]
+    after: Option<String>,
     /// Only the maps that match all comparisons of this JSON object. The operators are `eq`, `ne`,
     /// `lt`, `lte`, `gt`, `gte`, `in` and `contains`. A plain value means `eq`.
     #[serde(rename = "where")]
@@ -66,6 +73,24 @@ impl ListQuery {
             is_descending: flag("descending", self.descending.as_deref())?,
         })
     }
+
+    /// Returns the position after which the page begins.
+    fn position(&self, kind: ListKind, query: &MapQuery) -> Result<Option<Vec<u8>>, Problem> {
+        let cursor = self.cursor.decode(kind)?;
+        let Some(after) = self.after.as_deref().filter(|after| !after.is_empty()) else {
+            return Ok(cursor);
+        };
+        if query.order.is_some() || query.is_descending {
+            let detail = "after cannot be used with order or descending";
+            return Err(Problem::malformed("after", detail));
+        }
+        if after.len() > MAX_AFTER_BYTES {
+            let detail = format!("after must have at most {MAX_AFTER_BYTES} bytes");
+            return Err(Problem::malformed("after", detail));
+        }
+        // In the ascending order of keys, the position of a cursor is a key.
+        Ok(cursor.max(Some(after.as_bytes().to_vec())))
+    }
 }
 
 /// List, find or count maps
@@ -82,7 +107,7 @@ impl ListQuery {
 pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Maps);
     let query = request.query.parse()?;
-    let position = request.query.cursor.decode(kind)?;
+    let position = request.query.position(kind, &query)?;
     let position = position.as_deref();
     let session = &request.session;
     let caller = &request.caller;

@@ -59,6 +59,8 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
         );
         return Err(Problem::too_large(detail).about("edits"));
     }
+    let keys = edits.iter().filter_map(|edit| edit["key"].as_str());
+    request.resolve_shares(keys.collect()).await?;
     let ahead_ms = now.saturating_sub_unsigned(arrival_ms);
     let merged =
         request

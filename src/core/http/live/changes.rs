@@ -57,6 +57,9 @@ pub(crate) struct ChangesQuery {
     allow_behind: Option<String>,
     /// With `allow_behind`: the `awaited` of the last page.
     awaited: Option<String>,
+    /// Also use the share of the folder in which `prefix` lies. Each page then has `access`.
+    #[param(value_type = Option<bool>, example = false)]
+    shares: Option<String>,
 }
 
 /// List the changes since a token
@@ -84,6 +87,7 @@ pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
         &query.prefix,
         query.filter.as_deref(),
         query.where_by_prefix.as_deref(),
+        flag("shares", query.shares.as_deref())?,
     )?;
     let mut awaited = Vec::new();
     for text in query

@@ -17,6 +17,7 @@ pub(crate) fn read_filter(
     prefix: &str,
     filter: Option<&str>,
     by_prefix: Option<&str>,
+    has_shares: bool,
 ) -> Result<Filter, Problem> {
     let collection = collection.map(read_collection).transpose()?;
     let mut fields = by_prefix
@@ -33,6 +34,7 @@ pub(crate) fn read_filter(
         collection,
         prefix: prefix.to_owned(),
         fields,
+        has_shares,
     })
 }
 

@@ -26,7 +26,7 @@ use crate::{
     data::topics::read_time,
     openapi::describe::TopicPath,
     problem::Problem,
-    request::{ApiRequest, ApiResult, Path, header_lookup},
+    request::{ApiRequest, ApiResult, Path, header_lookup, query::flag},
 };
 
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -104,9 +104,13 @@ pub(crate) struct WatchQuery {
     /// Like `where`, for up to 16 prefixes: `{"acme/orders/": {"team": "red"}}`. Other maps are not
     /// filtered.
     where_by_prefix: Option<String>,
+    /// Also use the share of the folder in which `prefix` lies. An event with `access`
+    /// says when that ends or changes.
+    #[param(value_type = Option<bool>, example = false)]
+    shares: Option<String>,
     /// Several ranges, in place of `collection` and `prefix`: a JSON array of 1 to 100 objects
     /// such as `{"collection": "maps", "prefix": "ann/"}`. They can also have `where` and
-    /// `where_by_prefix`, as objects. All members are optional.
+    /// `where_by_prefix`, as objects, and `shares`. All members are optional.
     filters: Option<String>,
     /// Continue from this position: the `id` of an event, or a token of `/v1/changes`.
     since: Option<String>,
@@ -124,6 +128,8 @@ struct FilterParam {
     #[serde(rename = "where")]
     filter: Option<Box<RawValue>>,
     where_by_prefix: Option<Box<RawValue>>,
+    #[serde(default)]
+    shares: bool,
 }
 
 impl WatchQuery {
@@ -133,6 +139,7 @@ impl WatchQuery {
             &self.prefix,
             self.filter.as_deref(),
             self.where_by_prefix.as_deref(),
+            flag("shares", self.shares.as_deref())?,
         )?;
         let Some(json) = &self.filters else {
             return Ok(vec![single]);
@@ -155,6 +162,7 @@ impl WatchQuery {
                 &filter.prefix.unwrap_or_default(),
                 filter.filter.as_deref().map(RawValue::get),
                 filter.where_by_prefix.as_deref().map(RawValue::get),
+                filter.shares || single.has_shares,
             )
         };
         filters.into_iter().map(read).collect()

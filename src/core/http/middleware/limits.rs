@@ -25,8 +25,8 @@ use crate::{
     problem::{Problem, ProblemKind},
     server::{
         authorized_body::AuthorizedBody,
-        metered_body::{BodyLimits, MeteredBody},
-        metered_response::{is_small, reserve_memory},
+        budgeted_body::{BodyLimits, BudgetedBody},
+        budgeted_response::{is_small, reserve_memory},
     },
     state::HttpState,
 };
@@ -95,14 +95,14 @@ fn limit_body(
     }
     let silence = state.limits.request_timeout;
     let is_public = caller.is_none_or(Caller::is_public);
-    let metered = MeteredBody::new(
+    let budgeted = BudgetedBody::new(
         AuthorizedBody::new(std::mem::take(body), caller.cloned()),
         (!policy.is_spooled).then(|| state.request_memory.reservation(caller.is_none())),
         ArrivalDeadline::new(silence, is_public),
         silence + policy.extra_time,
     );
-    let limits = Arc::clone(&metered.limits);
-    *body = Body::new(metered);
+    let limits = Arc::clone(&budgeted.limits);
+    *body = Body::new(budgeted);
     Some(limits)
 }
 

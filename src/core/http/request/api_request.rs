@@ -9,7 +9,7 @@ use axum::{
     response::Response,
 };
 use grapevine_api::SKIP_DAMAGED_HEADER;
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, Role};
 use grapevine_service::{Caller, Command, Preconditions, Reader, ServiceError, Session, Write};
 use grapevine_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
@@ -18,6 +18,7 @@ use serde_json::{Value, value::RawValue};
 use super::{
     body, conditions, header_lookup, idempotency, json,
     query::{self, NoQuery},
+    shares,
 };
 use crate::{problem::Problem, server::departure::Cancelable, state::HttpState};
 
@@ -52,9 +53,13 @@ impl<S: Sync, Q: DeserializeOwned> FromRequest<S> for ApiRequest<Q> {
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
         let not_admitted = || Problem::internal(&"the handler of an open route needs a client");
-        let caller: Caller = parts.extensions.remove().ok_or_else(not_admitted)?;
+        let mut caller: Caller = parts.extensions.remove().ok_or_else(not_admitted)?;
+        let state: Arc<HttpState> = parts.extensions.remove().ok_or_else(not_admitted)?;
+        if caller.possible_member().is_some() {
+            Box::pin(shares::resolve(&state, &mut caller, &mut parts)).await?;
+        }
         Ok(Self {
-            state: parts.extensions.remove().ok_or_else(not_admitted)?,
+            state,
             caller: caller.skip_damaged(skips_damaged(&parts.headers)?),
             session: session(&parts.headers)?,
             query: query::parse(&parts.uri)?,
@@ -96,6 +101,14 @@ impl<Q> ApiRequest<Q> {
             Some(token) => format!("{token}\r{key}"),
             None => key,
         }))
+    }
+
+    /// Adds the rights of the shared folders in which the body writes `keys`.
+    pub(crate) async fn resolve_shares(&mut self, keys: Vec<&str>) -> Result<(), ServiceError> {
+        let reads = &self.state.reads;
+        reads
+            .resolve_shares(&mut self.caller, Role::Write, &keys)
+            .await
     }
 
     /// Returns a reader for lists, which shows the writes of the session.

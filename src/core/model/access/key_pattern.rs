@@ -3,15 +3,17 @@
 use serde::{Deserialize, Serialize};
 
 /// A prefix of keys. Each segment `*/` matches any text up to the next `/`, also an empty one.
+/// A last segment `*` matches the rest of a key that has no further `/`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyPattern(String);
 
 impl KeyPattern {
-    /// Returns `None` if `text` is empty, or has a `*` that is not a whole segment before a `/`.
+    /// Returns `None` if `text` is empty, or has a `*` that is not a whole segment.
     #[must_use]
     pub fn new(text: &str) -> Option<Self> {
         let mut segments = text.split_inclusive('/');
-        let is_valid = segments.all(|segment| segment == "*/" || !segment.contains('*'));
+        let is_valid =
+            segments.all(|segment| matches!(segment, "*/" | "*") || !segment.contains('*'));
         (is_valid && !text.is_empty()).then(|| Self(text.to_owned()))
     }
 
@@ -33,12 +35,22 @@ impl KeyPattern {
         let mut literals = self.0.split('*');
         let mut rest = key.strip_prefix(literals.next()?)?;
         for literal in literals {
+            // Only the last literal can be empty.
+            if literal.is_empty() {
+                return (!rest.contains('/')).then_some(key);
+            }
             rest = rest[rest.find('/')?..].strip_prefix(literal)?;
         }
         Some(&key[..key.len() - rest.len()])
     }
 
-    /// Returns true if `key` matches. Then all keys that begin with it match too.
+    /// Returns true if the pattern ends in `*`, and so matches only the keys of one level.
+    #[must_use]
+    pub fn is_one_level(&self) -> bool {
+        self.0.ends_with('*')
+    }
+
+    /// Returns true if `key` matches.
     #[must_use]
     pub fn matches(&self, key: &str) -> bool {
         self.prefix_of(key).is_some()

@@ -1,157 +1,38 @@
 //! The scope of a leaf: the prefixes that it may read and write (invariant 44).
 //!
 //! A hub stores one entity for the name of each scoped leaf, among the access tokens. The write
-//! prefixes never change, because the leaf may have unsent writes. Each change of the read prefixes
-//! gets a higher *version*. `docs/design/scopes.md` has the protocol.
+//! prefixes only grow, because the leaf may have unsent writes. Those of the invitation are stored
+//! with the read prefixes. Each added one has its own register, so concurrent additions merge.
+//! Each change gets a higher *version*. `docs/design/scopes.md` has the protocol.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use grapevine_crdt::raw::{
-    Dot, Entity, FieldCell, FieldKey, ReplicaId, Seq, Timestamp, Value, VersionVector,
+    Cell, Dot, Entity, FieldCell, FieldKey, ReplicaId, Seq, Timestamp, Value, VersionVector,
 };
 use grapevine_util::codec;
-use serde::{Deserialize, Serialize};
 
+use super::scope_prefixes::limits;
 use crate::{
     Collection, EntityCells, EntityId, Grant, GrantId, IdempotencyRecord, LeafId, Limit,
-    PartitionId, RecordSchema, RegistryEntry, Right, Role, Scope, UserRule,
-    data::register::Register, register_cell, short_hash,
+    RecordSchema, RegistryEntry, Right, Role, Scope, ScopePrefixes, UserRule, register_cell,
+    short_hash,
 };
 
-/// Maximum number of prefixes that a leaf may read, and of those that it may write.
-pub const MAX_SCOPE_PREFIXES: usize = 64;
-/// Maximum length of one of them, without the name of the leaf.
-const MAX_PREFIX_BYTES: usize = 512;
-/// Stands for the name of the leaf in the prefixes of an invitation.
-const NAME: &str = "{name}";
 /// A version counts the changes in units of this size. The rest is a hash of the prefixes, so two
 /// hubs that are apart choose different versions.
 const VERSION_STEP: u64 = 256;
 /// The registers are named by their version, so the highest version wins, whatever the clocks say.
 const VERSION_PREFIX: &str = "prefixes/";
-/// The register in which an invitation or a key has its prefixes.
-const TEMPLATE: Register = Register::new("scope");
-
-/// The reason why prefixes are refused. No state changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum InvalidScope {
-    /// There are too many prefixes.
-    #[error("a leaf can read {MAX_SCOPE_PREFIXES} prefixes, and write {MAX_SCOPE_PREFIXES}")]
-    TooMany,
-    /// A prefix is empty or too long.
-    #[error("a prefix must have 1 to {MAX_PREFIX_BYTES} bytes, and no control characters")]
-    Length,
-    /// Without the slash, the prefix of `shop1` would include that of `shop10`.
-    #[error("in the prefix {0:?}, a `/` must follow {NAME}")]
-    Name(String),
-    /// Contacts refer to each other, so a node cannot have only some of them.
-    #[error("a leaf with a scope cannot have contacts; keep such records in maps")]
-    Contacts,
-}
-
-/// The prefixes as an admin writes them, such as `catalog/` or `maps:shops/{name}/`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScopePrefixes {
-    /// The leaf receives these keys, and cannot change them.
-    pub read: Vec<String>,
-    /// The leaf receives and writes these keys.
-    pub write: Vec<String>,
-}
-
-impl ScopePrefixes {
-    /// Checks the prefixes, and sorts them.
-    pub fn new(mut read: Vec<String>, mut write: Vec<String>) -> Result<Self, InvalidScope> {
-        for prefixes in [&mut read, &mut write] {
-            prefixes.sort();
-            prefixes.dedup();
-            if prefixes.len() > MAX_SCOPE_PREFIXES {
-                return Err(InvalidScope::TooMany);
-            }
-            prefixes.iter().try_for_each(|text| check_prefix(text))?;
-        }
-        Ok(Self { read, write })
-    }
-
-    /// Returns the prefixes of the leaf `name`.
-    #[must_use]
-    pub fn for_name(&self, name: &str) -> Self {
-        let fill = |prefixes: &[String]| {
-            let mut filled: Vec<_> = prefixes
-                .iter()
-                .map(|text| text.replace(NAME, name))
-                .collect();
-            filled.sort();
-            filled.dedup();
-            filled
-        };
-        Self {
-            read: fill(&self.read),
-            write: fill(&self.write),
-        }
-    }
-
-    /// Returns the keys that belong to the leaf `name` alone: the prefixes with its name.
-    #[must_use]
-    pub fn private_limits(&self, name: &str) -> Vec<Limit> {
-        let private = self.read.iter().chain(&self.write);
-        let private = private.filter(|text| text.contains(NAME));
-        limits(
-            &private
-                .map(|text| text.replace(NAME, name))
-                .collect::<Vec<_>>(),
-        )
-    }
-
-    fn to_rights(&self) -> Vec<Right> {
-        let rights = |prefixes, role| {
-            let limits = limits(prefixes).into_iter();
-            limits.map(move |limit| Right { role, limit })
-        };
-        rights(&self.read, Role::Read)
-            .chain(rights(&self.write, Role::Write))
-            .collect()
-    }
-
-    /// Reads the prefixes of an invitation, or of a key that has joined with them.
-    #[must_use]
-    pub fn from_registry_entry(entity: &Entity) -> Option<Self> {
-        TEMPLATE.read(entity)
-    }
-
-    /// Returns the cell of the write `dot` at `time` that adds them to an invitation or a key.
-    #[must_use]
-    pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
-        TEMPLATE.put(self, dot, time)
-    }
-
-    /// Returns the cells of the write `dot` at `time` that delete those of an invitation or a key.
-    pub(crate) fn remove(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
-        TEMPLATE.remove(entity, dot, time)
-    }
-}
-
-fn check_prefix(text: &str) -> Result<(), InvalidScope> {
-    if !(1..=MAX_PREFIX_BYTES).contains(&text.len()) || text.chars().any(char::is_control) {
-        return Err(InvalidScope::Length);
-    }
-    if text.split(NAME).skip(1).any(|rest| !rest.starts_with('/')) {
-        return Err(InvalidScope::Name(text.to_owned()));
-    }
-    if Right::split_collection(text).0 == Some(Collection::Contacts) {
-        return Err(InvalidScope::Contacts);
-    }
-    Ok(())
-}
-
-fn limits(prefixes: &[String]) -> Vec<Limit> {
-    let limits = prefixes.iter().flat_map(|text| {
-        let (collection, prefix) = Right::split_collection(text);
-        let collections = Right::collections(collection).into_iter();
-        collections.map(|collection| Limit::prefix(collection, prefix.to_owned()))
-    });
-    Limit::disjoint(limits.collect())
-}
+/// The registers of the added write prefixes are named by a hash of the prefix.
+const ADDITION_PREFIX: &str = "write/";
+/// The changes of the read prefixes count in so many low bits of a version. Above them are a hash
+/// of the added write prefixes, and then their number.
+const READ_VERSION_BITS: u32 = 24;
+const ADDITIONS_HASH_BITS: u32 = 13;
 
 /// The scope of one leaf.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,6 +40,11 @@ pub struct LeafScope {
     name: String,
     leaf: LeafId,
     version: u64,
+    /// The read prefixes, and the write prefixes of the invitation.
+    invited: ScopePrefixes,
+    /// The write prefixes that were added later, the oldest first.
+    added: Vec<String>,
+    /// Both together.
     prefixes: ScopePrefixes,
     /// Sorted and disjoint. They include `writable`.
     readable: Vec<Limit>,
@@ -174,7 +60,7 @@ impl LeafScope {
     /// The *scope mark*: a reserved replica id, whose entry is the version of the scope.
     ///
     /// A hub adds it to the vectors and GC frontiers that it shows to the leaf. So after a change
-    /// of the read prefixes, the leaf is behind the GC frontier of each partition, until it resets
+    /// of the prefixes, the leaf is behind the GC frontier of each partition, until it resets
     /// it.
     pub const MARK: ReplicaId = ReplicaId::from_bytes(1_u128.to_be_bytes());
 
@@ -195,11 +81,17 @@ impl LeafScope {
     #[must_use]
     pub fn read(name: &str, entity: &Entity) -> Option<Self> {
         let (version, bytes) = versions(entity).max()?;
-        let prefixes: ScopePrefixes = codec::decode(bytes).ok()?;
+        let invited: ScopePrefixes = codec::decode(bytes).ok()?;
+        let added = additions(entity);
+        let mut prefixes = invited.clone();
+        prefixes.write.extend_from_slice(&added);
+        let prefixes = prefixes.for_name(name);
         Some(Self {
             name: name.to_owned(),
             leaf: LeafId::new(name),
-            version,
+            version: version.saturating_add(additions_version(&added) << READ_VERSION_BITS),
+            invited,
+            added,
             readable: limits(&[&prefixes.read[..], &prefixes.write[..]].concat()),
             writable: limits(&prefixes.write),
             rights: Scope::Many(prefixes.to_rights()),
@@ -207,8 +99,8 @@ impl LeafScope {
         })
     }
 
-    /// Returns the cells of the write `dot` at `time` that store `prefixes` in `entity`; none if it
-    /// has them already.
+    /// Returns the cells of the write `dot` at `time` that store `prefixes` in `entity` as
+    /// [`Self::invited`]; none if it has them already.
     #[must_use]
     pub fn put(
         entity: &Entity,
@@ -233,6 +125,18 @@ impl LeafScope {
             .map(|(old, _)| cell(old, Value::Tombstone))
             .chain([cell(version, Value::Bytes(bytes))])
             .collect()
+    }
+
+    /// Returns the cell of the write `dot` at `time` that adds a write prefix to a scope.
+    #[must_use]
+    pub fn add(prefix: &str, dot: Dot, time: Timestamp) -> FieldCell {
+        let name = format!("{ADDITION_PREFIX}{:032x}", short_hash(prefix.as_bytes()));
+        register_cell(
+            FieldKey::Register(name),
+            Value::Bytes(prefix.into()),
+            dot,
+            time,
+        )
     }
 
     /// Returns the name of the leaf.
@@ -263,6 +167,49 @@ impl LeafScope {
     #[must_use]
     pub const fn prefixes(&self) -> &ScopePrefixes {
         &self.prefixes
+    }
+
+    /// Returns the read prefixes, and the write prefixes that each invitation of this name has.
+    #[must_use]
+    pub const fn invited(&self) -> &ScopePrefixes {
+        &self.invited
+    }
+
+    /// Returns the other write prefixes.
+    #[must_use]
+    pub fn added(&self) -> &[String] {
+        &self.added
+    }
+
+    /// Returns those of the write prefixes `theirs` that this scope lacks. A hub that lacks any
+    /// could not take all writes of the leaf.
+    pub fn missing<'a>(&self, theirs: &'a [String]) -> impl Iterator<Item = &'a String> {
+        theirs
+            .iter()
+            .filter(|text| !self.prefixes.write.contains(text))
+    }
+
+    /// Returns true if the scope with the version `other` has fewer write prefixes.
+    #[must_use]
+    pub const fn has_more_additions(&self, other: Seq) -> bool {
+        self.added.len() as u64 > other.get() >> (READ_VERSION_BITS + ADDITIONS_HASH_BITS)
+    }
+
+    /// Returns true if the leaf may write some keys of `other`.
+    #[must_use]
+    pub fn writes_in(&self, other: &Limit) -> bool {
+        let mut writable = self.writable.iter();
+        writable.any(|limit| limit.contains(other) || other.contains(limit))
+    }
+
+    /// Returns the keys that were writable when a partition got the scope mark `mark`. If that is
+    /// unknown, it returns those that always were.
+    #[must_use]
+    pub fn writable_at(&self, mark: Seq) -> Vec<Limit> {
+        let mut earlier = (0..=self.added.len()).map(|count| &self.added[..count]);
+        let added =
+            earlier.find(|added| additions_version(added) == mark.get() >> READ_VERSION_BITS);
+        limits(&[&self.invited.write, added.unwrap_or_default()].concat())
     }
 
     /// Returns the ranges of all keys that the leaf may get, except members. They are sorted and
@@ -339,7 +286,7 @@ impl LeafScope {
     }
 
     fn may_receive_system_entry(&self, id: &EntityId) -> bool {
-        if let Some(name) = Self::name_in(id) {
+        if let Some(name) = Self::name_in(id).or(RegistryEntry::closing_leaf(id)) {
             return name == self.name;
         }
         if let Some(prefix) = RecordSchema::prefix_in(id) {
@@ -370,7 +317,8 @@ impl LeafScope {
     }
 
     /// Returns true if an access token is of use on the leaf.
-    fn accepts(&self, grant: &Grant) -> bool {
+    #[must_use]
+    pub fn accepts(&self, grant: &Grant) -> bool {
         let limits = grant.scope().limits(Role::Read);
         grant.leaf().is_none_or(|leaf| leaf.name == self.name)
             && limits.is_none_or(|mut limits| limits.any(|limit| self.overlaps(limit)))
@@ -392,28 +340,54 @@ impl LeafScope {
     /// Removes the cells of user data that a hub does not take from the leaf.
     pub fn retain_writable(&self, entities: &mut Vec<EntityCells>) {
         for entity in &mut *entities {
-            let is_record = entity.id.collection() == Collection::IdempotencyKeys;
-            let is_plain = entity.fence.is_none() && IdempotencyRecord::is_valid_id(&entity.id);
-            let partition = entity.id.partition();
             let may_write = self.may_write(&entity.id);
-            entity.cells.retain(|new| {
-                let is_allowed =
-                    may_write || (is_record && is_plain && self.is_own_count(partition, new));
-                is_allowed && self.owns(new.cell.dot.replica)
+            entity.cells.retain(|FieldCell { field, cell }| {
+                // Under another name, a record could replace that of another node.
+                let is_allowed = may_write
+                    || (self.may_write_record(&entity.id, cell)
+                        && entity.fence.is_none()
+                        && cell.seen.is_empty()
+                        && *field == IdempotencyRecord::field(cell.dot));
+                is_allowed && self.owns(cell.dot.replica)
             });
         }
         entities.retain(|entity| !entity.cells.is_empty());
     }
 
-    /// Returns true for the idempotency record of a count that the leaf may have made. The record
-    /// of a batch names no key, so it stays on the leaf.
-    fn is_own_count(&self, partition: PartitionId, new: &FieldCell) -> bool {
-        let cell = &new.cell;
-        // Under another name, it could replace the record of another node.
-        new.field == IdempotencyRecord::field(cell.dot)
-            && cell.seen.is_empty()
-            && counter_of(cell.bytes())
-                .is_some_and(|id| id.partition() == partition && self.may_write(&id))
+    /// Returns true if a cell of the entity `id` is the idempotency record of a count that the leaf
+    /// may make. The record of a batch names no key, so it stays on the leaf.
+    #[must_use]
+    pub fn may_write_record(&self, id: &EntityId, cell: &Cell) -> bool {
+        id.collection() == Collection::IdempotencyKeys
+            && IdempotencyRecord::is_valid_id(id)
+            && counter_of(cell.bytes()).is_some_and(|counter| {
+                counter.partition() == id.partition() && self.may_write(&counter)
+            })
+    }
+
+    /// Returns false if new cells of the leaf show that a hub with the vector `ours` must not claim
+    /// the leaf's writes. `theirs` is the vector of the leaf.
+    ///
+    /// The hub must take each such write, or have the foreign write that has replaced it.
+    #[must_use]
+    pub fn is_clean(
+        &self,
+        ours: &VersionVector,
+        theirs: &VersionVector,
+        entities: &[EntityCells],
+    ) -> bool {
+        entities.iter().all(|entity| {
+            let may_write = self.may_write(&entity.id);
+            let is_record = entity.id.collection() == Collection::IdempotencyKeys;
+            let dots = entity.cells.iter().map(|new| new.cell.dot);
+            dots.filter(|dot| !ours.covers(*dot)).all(|dot| {
+                if self.owns(dot.replica) {
+                    may_write || is_record
+                } else {
+                    !may_write || !theirs.covers(dot)
+                }
+            })
+        })
     }
 
     /// Returns the entries of the leaf's own incarnations.
@@ -433,6 +407,28 @@ fn versions(entity: &Entity) -> impl Iterator<Item = (u64, &[u8])> {
         let version = name.strip_prefix(VERSION_PREFIX)?.parse().ok()?;
         Some((version, cell.bytes()?))
     })
+}
+
+/// Returns the added write prefixes, the oldest first.
+fn additions(entity: &Entity) -> Vec<String> {
+    let additions = entity.fields().filter_map(|(key, field)| {
+        let FieldKey::Register(name) = key else {
+            return None;
+        };
+        name.strip_prefix(ADDITION_PREFIX)?;
+        let cell = field.winner();
+        Some((cell.rank, str::from_utf8(cell.bytes()?).ok()?))
+    });
+    let sorted = additions.collect::<BTreeSet<_>>().into_iter();
+    sorted.map(|(_, prefix)| prefix.to_owned()).collect()
+}
+
+/// Returns a number that rises with each addition, and does not depend on their order.
+fn additions_version(added: &[String]) -> u64 {
+    let hashes = added.iter().map(|text| short_hash(text.as_bytes()));
+    let [.., high, low] = hashes.fold(0, u128::wrapping_add).to_be_bytes();
+    let hash = u64::from(u16::from_be_bytes([high, low])) % (1 << ADDITIONS_HASH_BITS);
+    ((added.len() as u64) << ADDITIONS_HASH_BITS) + hash
 }
 
 /// Returns the counter that an idempotency record is about.

@@ -59,7 +59,7 @@ impl RecordSchema {
     /// Reads our own keywords from the JSON `text`.
     pub fn parse(prefix: &str, text: &str) -> Result<Self, InvalidSchema> {
         let prefix = KeyPattern::new(prefix).ok_or_else(|| {
-            invalid("the prefix must look like orders/ or teams/*/orders/, with no * at its end")
+            invalid("the prefix must look like orders/, teams/*/orders/ or teams/*/orders/*")
         })?;
         if text.len() > Self::MAX_BYTES {
             let max_bytes = Self::MAX_BYTES;
@@ -96,6 +96,13 @@ impl RecordSchema {
                     .extend(default.map(|value| (name.clone(), value)));
                 schema.is_deletable = false;
             }
+        }
+        // A query for a prefix also finds the deeper maps, which such an index would lack.
+        if schema.prefix.is_one_level() && !schema.indexes.is_empty() {
+            return Err(invalid(
+                "a prefix that ends in * cannot have x-indexes; put them into a schema for the \
+                 same prefix without that *",
+            ));
         }
         if json["x-deletable"] == true && !schema.is_deletable {
             return Err(invalid(

@@ -101,6 +101,13 @@ impl RightTemplate {
         prefix.split_once('{').map_or(prefix, |(start, _)| start)
     }
 
+    /// Returns true if the template gives `key` of `collection` to some user.
+    #[must_use]
+    pub fn includes(&self, collection: Collection, key: &str) -> bool {
+        self.collections.contains(&collection)
+            && (self.segments.is_empty() || self.prefix_of(key).is_some())
+    }
+
     /// Returns the start of `key` that the template gives to some user, unless that is empty.
     #[must_use]
     pub fn prefix_of<'a>(&self, key: &'a str) -> Option<&'a str> {

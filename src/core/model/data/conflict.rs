@@ -1,6 +1,7 @@
 //! Conflicts in the form that all collections share. Each collection finds its own in its cells.
 
 use core::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{Cell, Dot, Rank, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -90,6 +91,27 @@ impl ConflictPosition {
         bytes.extend_from_slice(&rank.get().to_be_bytes());
         bytes.extend_from_slice(self.attribute.as_bytes());
         format!("{:032x}", short_hash(&bytes))[..POSITION_DIGITS].to_owned()
+    }
+}
+
+/// Lists an offline edit once, although two nodes have applied it because a response was lost.
+///
+/// Both writes have the same value, and the *mark* of the edit in the lowest bits of their ranks.
+/// The edit marker would show that too, but each node garbage-collects it at another time.
+#[derive(Debug, Default)]
+pub struct DuplicateFilter(BTreeSet<(String, u64, Vec<u8>)>);
+
+impl DuplicateFilter {
+    /// Returns false if an earlier call had the same edit. `value` returns the value that lost.
+    pub fn is_first(
+        &mut self,
+        position: ConflictPosition,
+        value: impl FnOnce() -> Vec<u8>,
+    ) -> bool {
+        let (rank, _) = position.order.0;
+        let mark = rank.get() & u64::from(u16::MAX);
+        // Nearly all online writes have zeros there. Two people who wrote the same are both listed.
+        mark == 0 || self.0.insert((position.attribute, mark, value()))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Counters: the names of external writers, and offline edits. [`PnCounterView`] has the rest.
 
-use grapevine_crdt::raw::{FieldCell, MAX_WRITER_BYTES, OfflineWrite, PnCounterView};
+use grapevine_crdt::raw::{MAX_WRITER_BYTES, OfflineWrite, PnCounterView};
 
-use crate::{EditOutcome, MergeContext, OfflineEdit, OfflineOperation};
+use crate::{EditOutcome, MergeContext, Mutation, OfflineEdit, OfflineOperation};
 
 pub use grapevine_crdt::raw::Direction;
 
@@ -23,11 +23,14 @@ impl OfflineOperation for OfflineCount {
         _edit: &OfflineEdit,
         _offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
-    ) -> (Vec<FieldCell>, EditOutcome) {
+    ) -> (Mutation, EditOutcome) {
         let counter = PnCounterView::new(context.entity, context.time.unix_ms());
         match counter.add(self.0, None, context.dot, context.time) {
-            Ok(cells) => (cells, EditOutcome::Applied(Vec::new())),
-            Err(error) => (Vec::new(), EditOutcome::Rejected(error.to_string())),
+            Ok(cells) => (cells.into(), EditOutcome::Applied(Vec::new())),
+            Err(error) => (
+                Mutation::default(),
+                EditOutcome::Rejected(error.to_string()),
+            ),
         }
     }
 

@@ -13,6 +13,7 @@ mod offline;
 mod partial_json;
 mod patch;
 mod proposal;
+mod raw_json;
 mod term;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ pub use filter::{FieldFilter, InvalidFilter};
 pub use offline::{offline_deletion, offline_patch, offline_put};
 pub use patch::Patch;
 pub use proposal::{ProposedRecord, pointer};
+pub use raw_json::FieldJson;
 pub use term::{index_term, is_shared_term, split_term, term_tail};
 pub(crate) use tree::stored_values;
 pub(crate) use value::JSON_FORMAT;

@@ -13,7 +13,8 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, ReplicaId, Seq,
+    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, HiddenValues, LwwMapView,
+    ReplicaId, Seq,
 };
 
 use super::edit_marker::{dots, duplicated_markers};
@@ -42,6 +43,14 @@ impl<'a> Duplicates<'a> {
         self.0
             .get(&one)
             .is_some_and(|marker| dots(marker).any(|dot| dot == other))
+    }
+
+    /// Adds the duplicates of the values that a write keeps. A write that cancelled one of them
+    /// would make the kept value stale.
+    pub(crate) fn add_to(&self, kept: &mut HiddenValues) {
+        for (&original, marker) in &self.0 {
+            dots(marker).for_each(|duplicate| kept.add_duplicate(original, duplicate));
+        }
     }
 
     /// Returns true if `context` covers the write `dot`, or a duplicate of it.

@@ -4,16 +4,17 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, EDIT_MARKER_PREFIX, Entity, FieldCell, FieldKey, HiddenValues, Observation,
+    CausalContext, Dot, EDIT_MARKER_PREFIX, Entity, Field, FieldKey, HiddenValues, Observation,
     OfflineWrite, Timestamp,
 };
 use uuid::Version;
 
 use super::{
     EditOutcome, MergeContext, OfflineEdit,
+    duplicates::Duplicates,
     edit_marker::{dots, duplicated_markers, find, marker_name},
 };
-use crate::data::register::marker;
+use crate::{Mutation, data::register::marker};
 
 /// In an id of UUID version 8, so many hexadecimal digits name the client. The others rise with
 /// each of its edits.
@@ -41,11 +42,18 @@ impl OfflineEdit {
         if !entity.is_garbage() {
             return request.clone();
         }
-        let observation = self.observation(request);
+        let mut request = request.clone();
+        for (_, marker) in self
+            .earlier_markers(entity)
+            .filter(|(name, _)| !self.saw(name))
+        {
+            request.retain(|dot| dots(marker).all(|unseen| unseen != *dot));
+        }
+        let observation = self.observation(&request);
         // A write of which only markers are left has nothing that an edit could replace.
         let mut own =
             observation.unobserved_among(entity, self.marked_writes(entity, &observation));
-        own.append(&mut request.clone());
+        own.append(&mut request);
         own
     }
 
@@ -55,15 +63,31 @@ impl OfflineEdit {
         entity: &Entity,
         observation: &Observation,
     ) -> impl Iterator<Item = Dot> {
-        let ours = self.marker();
-        let names_client = self.id.get_version() == Some(Version::Custom);
-        let earlier = entity
-            .attributes(&ours[..EDIT_MARKER_PREFIX.len() + CLIENT_DIGITS])
-            .take_while(move |(name, _)| names_client && *name < &*ours)
+        let earlier = self
+            .earlier_markers(entity)
+            .filter(|(name, _)| self.saw(name))
             .map(|(_, marker)| marker);
         let duplicates = duplicated_markers(entity)
             .filter(|marker| dots(marker).any(|dot| observation.covers(dot)));
         earlier.chain(duplicates).flat_map(dots)
+    }
+
+    /// Returns the markers of the client's earlier edits, with their names.
+    fn earlier_markers<'a>(
+        &self,
+        entity: &'a Entity,
+    ) -> impl Iterator<Item = (&'a str, &'a Field)> + use<'a> {
+        let ours = self.marker();
+        let names_client = self.id.get_version() == Some(Version::Custom);
+        entity
+            .attributes(&ours[..EDIT_MARKER_PREFIX.len() + CLIENT_DIGITS])
+            .take_while(move |(name, _)| names_client && *name < &*ours)
+    }
+
+    /// Returns false for the marker of an own edit that the person no longer saw, because their
+    /// record came from a node that lacked it.
+    fn saw(&self, marker: &str) -> bool {
+        self.own_since.is_none_or(|id| *marker >= *marker_name(id))
     }
 
     /// Returns the writes that the client had read or made, even if their cells are replaced.
@@ -104,31 +128,28 @@ impl OfflineEdit {
         if hidden.is_truncated() {
             hidden.append(current());
         }
-        for marker in duplicated_markers(entity) {
-            for original in dots(marker) {
-                dots(marker).for_each(|duplicate| hidden.add_duplicate(original, duplicate));
-            }
-        }
+        Duplicates::new(entity).add_to(&mut hidden);
         hidden
     }
 }
 
 /// Applies an edit that leaves a marker. Writes nothing if the marker exists already.
-pub fn apply_once(
+pub fn apply_once<M: Into<Mutation>>(
     offline: &OfflineWrite<'_>,
     key: FieldKey,
     dot: Dot,
-    decide: impl FnOnce() -> (Vec<FieldCell>, EditOutcome),
-) -> (Vec<FieldCell>, EditOutcome) {
+    decide: impl FnOnce() -> (M, EditOutcome),
+) -> (Mutation, EditOutcome) {
     let name = key.attribute().unwrap_or_default();
     if find(offline.entity, name).is_some() {
-        return (Vec::new(), EditOutcome::AlreadyThere);
+        return (Mutation::default(), EditOutcome::AlreadyThere);
     }
     if offline.entity.edit_marker_bytes() > MAX_EDIT_MARKER_BYTES {
         let why = "this item has too many recent offline edits; change it with an ordinary request";
-        return (Vec::new(), EditOutcome::Rejected(why.to_owned()));
+        return (Mutation::default(), EditOutcome::Rejected(why.to_owned()));
     }
-    let (mut cells, outcome) = decide();
+    let (cells, outcome) = decide();
+    let mut cells: Mutation = cells.into();
     // An edit that changes nothing now could undo the client's next edit when it comes again.
     if !cells.is_empty() || outcome == EditOutcome::AlreadyThere {
         cells.push(marker(key, dot, CausalContext::default()));

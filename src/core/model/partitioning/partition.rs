@@ -29,10 +29,10 @@ pub struct PartitionState {
     pub unclaimed: u64,
     /// The wrapping sum of [`Self::unclaimed_term`] over these dots.
     pub unclaimed_hash: u128,
-    /// The number of applied steps that changed something. Within one open store, equal numbers
+    /// The number of operations that changed the partition. Within one open store, equal numbers
     /// mean equal content, so the pages of a delta are compared by it. Numbers of different stores
     /// cannot be compared.
-    pub steps: u64,
+    pub change_count: u64,
     /// The GC frontier. Peers do not compare it, because each collects at a different time.
     pub frontier: Arc<Frontier>,
     /// The wrapping sum of [`vector_term`] over the entries of the GC frontier's vector.

@@ -126,7 +126,7 @@ pub enum Transition {
 pub struct ReleaseCondition {
     /// The layout that names these owners.
     pub layout: LayoutId,
-    /// The [`steps`](crate::PartitionState::steps) of the partition. Equal steps mean the same
-    /// vector and the same unclaimed cells.
-    pub steps: u64,
+    /// The [`change_count`](crate::PartitionState::change_count) of the partition. Equal counts
+    /// mean the same vector and the same unclaimed cells.
+    pub change_count: u64,
 }

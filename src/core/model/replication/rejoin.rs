@@ -29,13 +29,39 @@ pub struct Rejoin {
     /// True if this member was evicted and comes back. It may have collected cells that the peer
     /// still has, also if the peer's vector includes our GC frontier.
     pub returning: bool,
-    /// Set for a *reset*: this leaf rejoins a partition of which the hub takes only its own writes.
-    /// Of the cells that the hub has never seen, these stay. A leaf with a scope also keeps those
-    /// of other nodes in its write prefixes.
-    pub reset: Option<LeafId>,
+    /// The rule for the cells that the peer has never seen.
+    pub kind: RejoinKind,
     /// The dots and times for rewritten cells. The writer thread sets this before the operation
     /// goes to the write-ahead log, so that a replay writes the same cells.
     pub rewrite: Option<CellRewrite>,
+}
+
+/// The kinds of a [`Rejoin`]. The order of the variants is part of the stored encoding.
+///
+/// In a *reset*, a leaf rejoins a partition of which the hub takes only the leaf's own writes. Of
+/// the cells that the hub has never seen, these stay. A leaf with a scope also keeps those of other
+/// nodes in its write prefixes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RejoinKind {
+    /// All cells stay that the peer has never seen.
+    #[default]
+    Merge,
+    /// A reset in one operation.
+    Reset(LeafId),
+    /// A reset of some user data, which claims nothing. The operation has all cells of the hub in
+    /// the range. It can end with [`Outcome::Partial`](crate::Outcome::Partial).
+    ResetPage(LeafId, EntityRange),
+    /// The end of a reset by pages: it only takes the vector and the GC frontier.
+    ResetEnd(LeafId),
+}
+
+/// Consecutive entities of a partition. `None` stands for the respective end of the partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntityRange {
+    /// The entity before the range.
+    pub after: Option<EntityId>,
+    /// The last entity of the range.
+    pub upto: Option<EntityId>,
 }
 
 /// The source of new dots and times for the cells that a rejoin or a clock repair writes again.

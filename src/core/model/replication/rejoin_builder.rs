@@ -8,12 +8,12 @@
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 
 use crate::{
-    CellName, Claim, Deletions, EntityCells, EntityId, EntityState, Frontier, LeafId, Op,
-    PartitionId, Rejoin,
+    CellName, Claim, Deletions, EntityCells, EntityId, EntityRange, EntityState, Frontier, LeafId,
+    Op, PartitionId, PartitionSet, Rejoin, RejoinKind, StatePage,
 };
 
 /// Maximum number of bytes of keys and dots that the builder buffers for one partition. A partition
-/// with more cannot be rejoined.
+/// with more cannot be rejoined, unless it is [paged](RejoinBuilder::is_paged).
 pub const MAX_REJOIN_BYTES: usize = 32 * 1024 * 1024;
 
 /// The approximate size of the name of a cell.
@@ -64,7 +64,7 @@ impl RejoinBuilder {
         }
     }
 
-    /// Makes it a [reset](Rejoin::reset) of this `leaf`.
+    /// Makes it a [reset](RejoinKind) of this `leaf`.
     pub const fn set_reset(&mut self, leaf: Option<LeafId>) {
         self.reset = leaf;
     }
@@ -143,6 +143,75 @@ impl RejoinBuilder {
         cells
     }
 
+    /// In a reset of user data, takes the entities of `page`, and returns the operation that resets
+    /// its range. So nothing is buffered. The page follows the entity `after`, and `vector` is that
+    /// of the first page.
+    ///
+    /// Returns `None` in any other rejoin. Its pages go to [`Self::add`].
+    pub fn reset_page(
+        &self,
+        partition: PartitionId,
+        after: Option<EntityId>,
+        page: &mut StatePage,
+        vector: &VersionVector,
+    ) -> Option<Op> {
+        if !self.is_paged(partition) {
+            return None;
+        }
+        let upto = page.next.clone();
+        let entities = page.entities.drain(..).map(|entity| EntityCells {
+            id: entity.id,
+            fence: entity.fence,
+            cells: entity.cells,
+        });
+        let range = EntityRange { after, upto };
+        self.reset_range(partition, range, entities.collect(), vector, &page.frontier)
+    }
+
+    /// Like [`Self::reset_page`], for whole `entities` in any order. The operation changes no other
+    /// entity. So the caller must also pass each entity that only this node has, without cells.
+    #[must_use]
+    pub fn reset_entities(
+        &self,
+        entities: Vec<EntityCells>,
+        vector: &VersionVector,
+        frontier: &Frontier,
+    ) -> Option<Op> {
+        let first = entities.first()?.id.clone();
+        let partition = first.partition();
+        let empty = EntityRange {
+            after: Some(first.clone()),
+            upto: Some(first),
+        };
+        self.reset_range(partition, empty, entities, vector, frontier)
+    }
+
+    /// Returns true if this is a reset of user data. It goes page by page.
+    #[must_use]
+    pub fn is_paged(&self, partition: PartitionId) -> bool {
+        self.reset.is_some() && PartitionSet::USER.contains(partition)
+    }
+
+    fn reset_range(
+        &self,
+        partition: PartitionId,
+        range: EntityRange,
+        entities: Vec<EntityCells>,
+        vector: &VersionVector,
+        frontier: &Frontier,
+    ) -> Option<Op> {
+        let rejoin = Rejoin {
+            rewrites_others: self.has_lost_writes,
+            kind: RejoinKind::ResetPage(self.reset?, range),
+            ..self.rejoin_with(vector.clone(), frontier)
+        };
+        Some(Op {
+            partition,
+            entities,
+            claim: Claim::Rejoin(Box::new(rejoin)),
+        })
+    }
+
     /// Returns the operation that finishes the rejoin once all cells are stored. `vector` and
     /// `theirs` are the vector and the GC frontier of the other side.
     pub fn finish(
@@ -162,20 +231,30 @@ impl RejoinBuilder {
                 RejoinCause::MutualEviction => true,
                 RejoinCause::EvictedByBundle => false,
             },
-            frontier: Frontier {
-                vector: theirs.vector.meet(&vector),
-                rank: theirs.rank,
-            },
-            vector,
             stored,
-            returning: self.cause != RejoinCause::Frontier,
-            reset: self.reset,
-            rewrite: None,
+            kind: match self.reset {
+                None => RejoinKind::Merge,
+                Some(leaf) if self.is_paged(partition) => RejoinKind::ResetEnd(leaf),
+                Some(leaf) => RejoinKind::Reset(leaf),
+            },
+            ..self.rejoin_with(vector, theirs)
         };
         Op {
             partition,
             entities: std::mem::take(&mut self.withheld),
             claim: Claim::Rejoin(Box::new(rejoin)),
+        }
+    }
+
+    fn rejoin_with(&self, vector: VersionVector, theirs: &Frontier) -> Rejoin {
+        Rejoin {
+            frontier: Frontier {
+                vector: theirs.vector.meet(&vector),
+                rank: theirs.rank,
+            },
+            vector,
+            returning: self.cause != RejoinCause::Frontier,
+            ..Rejoin::default()
         }
     }
 }

@@ -117,7 +117,7 @@ impl EventFilter {
         let has_match = *matches.values().max()?;
         let mut item = item.clone();
         if !has_match && !matches!(*current, MapState::Deleted) {
-            item.json = json!(Change::left(key)).to_string().into();
+            item.json = json!(Change::<Value>::left(key)).to_string().into();
         }
         if self.filters.len() > 1 {
             item.json = with_matches(&item.json, &matches);

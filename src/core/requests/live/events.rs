@@ -145,7 +145,7 @@ impl Changes {
 pub(crate) struct WaitingEvent {
     /// The number of the last commit in the event.
     pub(crate) commit: u64,
-    slot: Mutex<MeteredEvent>,
+    slot: Mutex<BudgetedEvent>,
 }
 
 impl WaitingEvent {
@@ -157,13 +157,13 @@ impl WaitingEvent {
 
 /// An event, with its bytes in the total of all waiting events.
 #[derive(Debug)]
-struct MeteredEvent {
+struct BudgetedEvent {
     event: Event,
     bytes: usize,
     total_bytes: Arc<AtomicUsize>,
 }
 
-impl MeteredEvent {
+impl BudgetedEvent {
     fn new(event: Event, total_bytes: &Arc<AtomicUsize>) -> Self {
         let bytes = match &event {
             Event::Changes(changes) => changes.bytes(),
@@ -179,7 +179,7 @@ impl MeteredEvent {
     }
 }
 
-impl Drop for MeteredEvent {
+impl Drop for BudgetedEvent {
     fn drop(&mut self) {
         self.total_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -195,7 +195,7 @@ pub(crate) struct WaitingEvents {
 impl WaitingEvents {
     /// Keeps an event until every listener has it. `commit` is the number of its last commit.
     pub(crate) fn keep(&mut self, commit: u64, event: Event) -> Arc<WaitingEvent> {
-        let slot = Mutex::new(MeteredEvent::new(event, &self.total_bytes));
+        let slot = Mutex::new(BudgetedEvent::new(event, &self.total_bytes));
         let event = Arc::new(WaitingEvent { commit, slot });
         self.events.push_back(Arc::downgrade(&event));
         self.bound(MAX_WAITING_BYTES);
@@ -210,7 +210,7 @@ impl WaitingEvents {
                 if bytes <= max_bytes && self.events.len() <= MAX_WAITING_EVENTS {
                     break;
                 }
-                *lock(&event.slot) = MeteredEvent::new(Event::Overflow, &self.total_bytes);
+                *lock(&event.slot) = BudgetedEvent::new(Event::Overflow, &self.total_bytes);
             }
             self.events.pop_front();
         }

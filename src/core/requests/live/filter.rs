@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use grapevine_crdt::raw::Entity;
 use grapevine_data::{Caller, Features, ServiceError};
 use grapevine_model::{
-    Collection, EntityId, KeyRanges,
+    Collection, EntityId, KeyRanges, Role, SharedFolder,
     map::{FieldFilter, Map},
     offline_edit::without_duplicates,
 };
@@ -19,6 +19,8 @@ pub struct Filter {
     pub prefix: String,
     /// Field filters, each with the prefix of the maps that must match it.
     pub fields: Vec<(String, FieldFilter)>,
+    /// If true, a share of the folder in which `prefix` lies counts too.
+    pub has_shares: bool,
 }
 
 impl Filter {
@@ -33,6 +35,12 @@ impl Filter {
             .iter()
             .filter(move |(prefix, _)| key.starts_with(prefix.as_str()))
             .map(|(_, filter)| filter)
+    }
+
+    /// Returns the folder whose share could let `caller` read more of this filter.
+    pub(super) fn needed_folder(&self, caller: &Caller) -> Option<SharedFolder> {
+        self.has_shares
+            .then(|| caller.needed_folder(Role::Read, &self.prefix))?
     }
 
     /// Returns true for a map that exists, and fails a field filter.
@@ -50,7 +58,10 @@ impl Filter {
     /// node lacks.
     pub(crate) fn check(&self, caller: &Caller, features: &Features) -> Result<(), ServiceError> {
         self.collection.map_or(Ok(()), |collection| {
-            caller.check_collection(collection)?;
+            // The folder is then denied, or has nothing of this collection.
+            if !self.has_shares {
+                caller.check_collection(collection)?;
+            }
             features.require(collection)
         })
     }

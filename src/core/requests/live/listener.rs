@@ -16,7 +16,7 @@ use grapevine_model::{Collection, KeyRanges, MessageId, Position, Role, Since, T
 use grapevine_positions::{ChangesRead, CutView};
 use grapevine_store::{PositionError, State};
 
-use super::{event_filter::EventFilter, feed::broadcaster::RecvError};
+use super::{event_filter::EventFilter, feed::broadcaster::RecvError, folders::WatchedFolders};
 use crate::{
     BacklogStart, ChangeItem, ChangeReads, Changes, Event, FeedSubject, Filter, ListenerPermit,
     LocalNode, MessageBacklog, PAGE, PageQuery, Subscription, is_changed_by,
@@ -77,6 +77,7 @@ pub struct Listener {
     subject: FeedSubject,
     events: Subscription,
     filter: Option<EventFilter>,
+    folders: Option<WatchedFolders>,
     sent: SendCursor,
     /// Whether a change from the feed was sent already. Until then, skipped events can be read from
     /// the store again.
@@ -103,13 +104,21 @@ impl ChangeReads {
         for filter in filters {
             filter.check(&caller, &self.local.features)?;
         }
-        let ranges = Filter::union(filters, &caller);
+        let folders = WatchedFolders::new(filters, &caller);
+        let ranges = match &folders {
+            Some(folders) => folders.subscribed_ranges(),
+            None => Filter::union(filters, &caller),
+        };
         let subject = FeedSubject::Changes(ranges.only_collection());
         let filter = EventFilter::new(filters, since.is_some());
         let (mut listener, _) =
             Listener::new(self, caller, subject, ranges, filter, since.as_ref()).await?;
+        listener.folders = folders;
         listener.missed = since.map_or(Backlog::Nothing, Backlog::Changes);
         listener.read_first().await?;
+        for filter in filters {
+            listener.audit(filter.collection, &filter.prefix);
+        }
         Ok(listener)
     }
 
@@ -123,9 +132,10 @@ impl ChangeReads {
         from: Option<Timestamp>,
     ) -> Result<Listener, ServiceError> {
         caller.require(Role::Read)?;
-        caller.check_all(Collection::Topics, &topic.prefix())?;
+        let prefix = topic.prefix();
+        caller.check_all(Collection::Topics, &prefix)?;
         let subject = FeedSubject::Messages(topic.clone());
-        let ranges = KeyRanges::with_prefix(Some(Collection::Topics), &topic.prefix());
+        let ranges = KeyRanges::with_prefix(Some(Collection::Topics), &prefix);
         let (mut listener, view) =
             Listener::new(self, caller, subject, ranges, None, since.as_ref()).await?;
         let positions = Arc::clone(listener.source.local.checkpoints.positions());
@@ -152,6 +162,7 @@ impl ChangeReads {
         if !matches!(&listener.missed, Backlog::Messages(backlog) if !backlog.may_be_too_old()) {
             listener.read_first().await?;
         }
+        listener.audit(Some(Collection::Topics), &prefix);
         Ok(listener)
     }
 }
@@ -183,6 +194,7 @@ impl Listener {
             subject,
             events,
             filter,
+            folders: None,
             is_live: false,
             has_caught_up: false,
             missed: Backlog::Nothing,
@@ -193,11 +205,21 @@ impl Listener {
         Ok((listener, view))
     }
 
+    /// Logs that the stream has opened for a range. Its events get no entries.
+    fn audit(&self, collection: Option<Collection>, prefix: &str) {
+        let audited = self.caller.begin_read("watch");
+        audited.with_prefix(collection, prefix).end_with(true);
+    }
+
     /// Reads the first page now, so that a position that is too old is refused before anything is
     /// sent.
     async fn read_first(&mut self) -> Result<(), ServiceError> {
-        let first = self.read_missed().await?;
-        self.first = Some(first.unwrap_or_else(|| self.up_to_here(Vec::new())));
+        self.first = Some(if let Some(first) = self.read_missed().await? {
+            first
+        } else {
+            let denials = self.check_folders(None).await?;
+            self.up_to_here(denials)
+        });
         Ok(())
     }
 
@@ -246,15 +268,24 @@ impl Listener {
                 Ok(waiting) => match waiting.event() {
                     Event::Changes(changes) if !changes.items.is_empty() => {
                         self.is_live = true;
-                        if let Some(changes) = self.filtered(changes).await {
-                            return Event::Changes(changes);
+                        match self.filtered(changes).await {
+                            Ok(Some(changes)) => return Event::Changes(changes),
+                            Ok(None) => {}
+                            Err(_logged) => return Event::End,
                         }
                     }
                     event @ Event::Changes(_) => {
                         self.sent.known = None;
                         return event;
                     }
-                    event => return event,
+                    Event::Heartbeat => {
+                        return match self.check_folders(Some(&[])).await {
+                            Ok(denials) if denials.is_empty() => Event::Heartbeat,
+                            Ok(denials) => Event::Changes(Arc::new(Changes::new(denials, None))),
+                            Err(_logged) => Event::End,
+                        };
+                    }
+                    event @ (Event::Overflow | Event::End) => return event,
                 },
                 Err(RecvError::Lagged) if !self.is_live => {
                     // The listener was busy with missed changes. The skipped events can be read
@@ -335,7 +366,10 @@ impl Listener {
             selection,
         };
         let (items, since) = self.source.read_page(&self.caller, query, render).await?;
-        let items = self.filter_fields(items).await;
+        // A later page may have the revocation, so each page reads all guards.
+        let mut access_events = self.check_folders(None).await?;
+        let mut items = self.visible_items(items).await;
+        items.append(&mut access_events);
         match since {
             // The next read has the changes that arrived in the meantime.
             Since::Page(_) | Since::Completed { .. } => self.missed = Backlog::Changes(since),
@@ -359,21 +393,45 @@ impl Listener {
     }
 
     /// Returns the changes that the listener asked for and may see.
-    async fn filtered(&self, changes: Arc<Changes>) -> Option<Arc<Changes>> {
+    async fn filtered(
+        &mut self,
+        changes: Arc<Changes>,
+    ) -> Result<Option<Arc<Changes>>, ServiceError> {
         let items: Vec<_> = changes
             .select(self.events.ranges())
             .filter(|item| self.sent.lacks(item))
             .collect();
-        if items.len() == changes.items.len() && self.filter.is_none() {
-            return Some(changes);
+        if items.len() == changes.items.len() && self.filter.is_none() && self.folders.is_none() {
+            return Ok(Some(changes));
         }
         let items: Vec<_> = items.into_iter().cloned().collect();
-        let items = self.filter_fields(items).await;
-        (!items.is_empty()).then(|| Arc::new(Changes::new(items, changes.position.clone())))
+        let mut access_events = self.check_folders(Some(&items)).await?;
+        let mut items = self.visible_items(items).await;
+        items.append(&mut access_events);
+        Ok((!items.is_empty()).then(|| Arc::new(Changes::new(items, changes.position.clone()))))
     }
 
-    /// A user could compare large maps on many streams, so it pays for the time.
-    async fn filter_fields(&self, items: Vec<ChangeItem>) -> Vec<ChangeItem> {
+    /// See [`WatchedFolders::check`]. The user pays for the time.
+    async fn check_folders(
+        &mut self,
+        changed: Option<&[ChangeItem]>,
+    ) -> Result<Vec<ChangeItem>, ServiceError> {
+        let Some(folders) = &mut self.folders else {
+            return Ok(Vec::new());
+        };
+        let work = Box::pin(folders.check(&self.source, &self.caller, changed));
+        match self.caller.account() {
+            Some(account) => account.handlers.throttle(work).await,
+            None => work.await,
+        }
+    }
+
+    /// Applies the shares and the field filters. A user could compare large maps on many streams,
+    /// so it pays for the time.
+    async fn visible_items(&self, mut items: Vec<ChangeItem>) -> Vec<ChangeItem> {
+        if let Some(folders) = &self.folders {
+            items.retain(|item| folders.allows(item));
+        }
         let Some(filter) = &self.filter else {
             return items;
         };

@@ -5,8 +5,8 @@
 
 use std::{fmt::Debug, sync::Arc};
 
-use grapevine_api::{Change, ChangesPage};
-use grapevine_data::{Caller, ChangeRenderer, ServiceError};
+use grapevine_api::{Change, ChangesPage, FolderAccess};
+use grapevine_data::{Caller, ChangeRenderer, RawChange, ServiceError};
 use grapevine_model::{
     Collection, KeyRanges, Limit, PartitionSet, Position, Role, Since,
     json_size::{MAX_EXPANSION, MAX_ITEM_BYTES, json_bytes},
@@ -14,8 +14,9 @@ use grapevine_model::{
 };
 use grapevine_positions::{ChangesRead, CutView};
 use grapevine_store::DeltaBudget;
+use serde_json::value::RawValue;
 
-use super::entity_clock::entity_clock;
+use super::{entity_clock::entity_clock, folders::as_member};
 use crate::{ChangeReads, Filter, PageQuery, Session};
 
 /// A page ends after the entity with which it reaches this size.
@@ -53,7 +54,26 @@ impl ChangeReads {
         caller: &Caller,
         session: &Session,
         request: ChangesRequest,
-    ) -> Result<ChangesPage, ServiceError> {
+    ) -> Result<ChangesPage<Box<RawValue>>, ServiceError> {
+        let Filter {
+            collection, prefix, ..
+        } = &request.filter;
+        let audited = caller.begin_read("changes");
+        let mut audited = match &request.key {
+            Some(key) => audited.with_key(*collection, key),
+            None => audited.with_prefix(*collection, prefix),
+        };
+        let page = self.find_page(caller, session, request).await;
+        audited.add_items(page.as_ref().map_or(0, |page| page.items.len()));
+        audited.record(page)
+    }
+
+    async fn find_page(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        request: ChangesRequest,
+    ) -> Result<ChangesPage<Box<RawValue>>, ServiceError> {
         let ChangesRequest {
             filter,
             mut since,
@@ -62,7 +82,11 @@ impl ChangeReads {
         } = request;
         caller.require(Role::Read)?;
         filter.check(caller, &self.local.features)?;
-        let mut selection = filter.selection(caller);
+        // No entity of the folder is read before `judge_folder` has allowed it.
+        let mut selection = match filter.needed_folder(caller) {
+            Some(folder) => filter.selection(&as_member(caller, &folder)),
+            None => filter.selection(caller),
+        };
         if let Some(key) = &request.key {
             let limits = Collection::ALL.map(|collection| Limit::key(collection, key));
             selection = selection.allowed_by(&limits);
@@ -91,6 +115,22 @@ impl ChangeReads {
             since = since.and_then(|since| self.resumable_position(&now, since));
         }
         let missing: Vec<String> = missing.iter().map(Since::to_text).collect();
+        let awaited_text = is_behind.then(|| missing.join(","));
+        let mut access = None;
+        if filter.has_shares {
+            let judgment = Box::pin(self.judge_folder(caller, &filter.prefix, &now));
+            let (judged, position) = judgment.await?;
+            access = Some(judged);
+            if judged == FolderAccess::Denied {
+                return Ok(ChangesPage {
+                    items: Vec::new(),
+                    next: None,
+                    token: position.to_text(),
+                    awaited: awaited_text,
+                    access,
+                });
+            }
+        }
         let is_first = since.as_ref().and_then(Since::base).is_none();
         let renderer = Arc::new(PageRenderer {
             changes: self.renderer.clone(),
@@ -110,7 +150,8 @@ impl ChangeReads {
             items,
             next: matches!(next, Since::Page(_)).then(|| next.to_text()),
             token: next.to_text(),
-            awaited: is_behind.then(|| missing.join(",")),
+            awaited: awaited_text,
+            access,
         })
     }
 
@@ -123,7 +164,7 @@ impl ChangeReads {
         mut budget: DeltaBudget,
         selection: &KeyRanges,
         renderer: Arc<PageRenderer>,
-    ) -> Result<(Vec<Change>, Since), ServiceError> {
+    ) -> Result<(Vec<RawChange>, Since), ServiceError> {
         let mut reads_left = if renderer.filter.fields.is_empty() {
             1
         } else {
@@ -188,7 +229,7 @@ struct PageRenderer {
 
 impl PageRenderer {
     /// Returns the changes of `page`, and their approximate size in bytes.
-    fn render(&self, page: &ChangesRead) -> Result<(Vec<Change>, usize), ServiceError> {
+    fn render(&self, page: &ChangesRead) -> Result<(Vec<RawChange>, usize), ServiceError> {
         let now_ms = self.now_ms;
         let mut items = Vec::new();
         let mut bytes = 0;
@@ -213,9 +254,7 @@ impl PageRenderer {
             if let Some(max_bytes) = self.max_value_bytes
                 && id.collection() != Collection::Sets
             {
-                item.value = item
-                    .value
-                    .filter(|json| json.to_string().len() <= max_bytes);
+                item.value = item.value.filter(|json| json.get().len() <= max_bytes);
             }
             if self.has_clocks {
                 let clock = entity_clock(id.collection(), entity, self.is_behind);

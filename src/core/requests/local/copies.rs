@@ -16,9 +16,12 @@ impl LocalReplicas {
     fn confirming_stores(&self) -> Result<Arc<BTreeSet<Uuid>>, ServiceError> {
         let store = &self.local.store;
         let snapshot = store.snapshot();
-        let steps = snapshot.state().partition(PartitionId::member_list()).steps;
+        let change_count = snapshot
+            .state()
+            .partition(PartitionId::member_list())
+            .change_count;
         let mut cached = lock(&self.confirming_stores);
-        if let Some((_, stores)) = cached.as_ref().filter(|(at, _)| *at == steps) {
+        if let Some((_, stores)) = cached.as_ref().filter(|(at, _)| *at == change_count) {
             return Ok(Arc::clone(stores));
         }
         let list = MemberList::new(store.clone()).read();
@@ -37,7 +40,7 @@ impl LocalReplicas {
             .map(|replica| Uuid::from_bytes(*replica.as_bytes()));
         stores.extend(unknown.chain([store.identity().store_id]));
         let stores = Arc::new(stores);
-        *cached = Some((steps, Arc::clone(&stores)));
+        *cached = Some((change_count, Arc::clone(&stores)));
         Ok(stores)
     }
 }
@@ -54,7 +57,7 @@ impl ReplicaCopies for LocalReplicas {
 
     fn extra_copies(&self) -> usize {
         let node = self.local.cluster.driver().map(Driver::local);
-        usize::from(node.is_some_and(|node| node.metered || node.ephemeral))
+        usize::from(node.is_some_and(|node| node.is_leaf || node.ephemeral))
     }
 
     fn live_copies(&self, _: PartitionSet) -> Option<usize> {

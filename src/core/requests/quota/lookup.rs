@@ -1,9 +1,11 @@
 //! Finds the quotas that the writes of a request must meet.
 
-use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use grapevine_data::{Caller, Command, QuotaLimits, RequestQuotas, ServiceError, Write, WriteList};
-use grapevine_model::{EntityId, KEY_COLLECTIONS, Limit, Role, Scope, collection_prefix};
+use grapevine_model::{
+    EntityId, GrantId, KEY_COLLECTIONS, Limit, Role, Scope, SharedFolders, collection_prefix,
+};
 
 use super::overrides::Overrides;
 use crate::Quotas;
@@ -27,15 +29,24 @@ impl Quotas {
         let mut search = PrefixSearch {
             scope: grant.scope(),
             overrides: &overrides,
-            prefixes: BTreeSet::new(),
+            folders: matches!(grant.id(), GrantId::User(_)).then_some(&*self.folders),
+            prefixes: BTreeMap::new(),
         };
         // Another node has acknowledged a hint, so this one must not refuse it.
         for write in writes.filter(|write| !write.is_hint()) {
             search.add_write(write);
         }
-        let with_limits = |prefix: String| {
+        let with_limits = |(prefix, is_member): (String, bool)| {
             let custom = overrides.bytes.get(&prefix).copied();
-            Some((prefix, self.defaults.for_prefix(custom)?))
+            let limits = self.defaults.for_prefix(custom)?;
+            Some((
+                prefix,
+                if is_member {
+                    limits.for_member()
+                } else {
+                    limits
+                },
+            ))
         };
         Ok(search
             .prefixes
@@ -54,22 +65,31 @@ impl Quotas {
         for (prefix, limits) in self.quota_prefixes(caller, writes.iter().flatten())? {
             meters.push((self.local.store.usage_meter(&prefix).await?, limits));
         }
-        Ok((!meters.is_empty()).then(|| Arc::new(RequestQuotas::new(meters))))
+        Ok(
+            (!meters.is_empty())
+                .then(|| Arc::new(RequestQuotas::new(meters, self.folders.clone()))),
+        )
     }
 }
 
 struct PrefixSearch<'a> {
     scope: &'a Scope,
     overrides: &'a Overrides,
-    prefixes: BTreeSet<String>,
+    /// `None` for an access token, which can be no member of a folder.
+    folders: Option<&'a SharedFolders>,
+    /// For each prefix, whether the client uses it as a member of a folder.
+    prefixes: BTreeMap<String, bool>,
 }
 
 impl PrefixSearch<'_> {
     fn add_write(&mut self, write: &Write) {
         if let Command::ReserveKey(_) = write.command {
             // A batch has no key of its own, so its record counts for the user's first prefix.
-            let first = writable(self.scope).next();
-            self.prefixes.extend(first.map(quota_prefix));
+            if let Some(first) = writable(self.scope).next() {
+                let owner = self.owner_of(first);
+                let is_member = owner.is_some();
+                self.add_prefix(owner.unwrap_or_else(|| quota_prefix(first)), is_member);
+            }
             return;
         }
         self.add_key(&write.id);
@@ -86,13 +106,39 @@ impl PrefixSearch<'_> {
     }
 
     fn add_key(&mut self, id: &EntityId) {
-        let limits = writable(self.scope).filter(|limit| may_change(id, limit));
-        self.prefixes.extend(limits.map(quota_prefix));
+        let mut owner = None;
+        let mut has_own_right = false;
+        for limit in writable(self.scope).filter(|limit| may_change(id, limit)) {
+            if let Some(prefix) = self.owner_of(limit) {
+                owner = Some(prefix);
+            } else {
+                has_own_right = true;
+                self.add_prefix(quota_prefix(limit), false);
+            }
+        }
+        let owner = owner.filter(|_| !has_own_right);
+        let is_member = owner.is_some();
+        if let Some(prefix) = owner {
+            self.add_prefix(prefix, true);
+        }
         let Overrides { bytes, index, .. } = self.overrides;
         let custom = index
             .candidates(id.collection(), id.key())
             .filter(|prefix| bytes.contains_key(&**prefix));
-        self.prefixes.extend(custom.map(Cow::into_owned));
+        for prefix in custom.map(Cow::into_owned) {
+            self.add_prefix(prefix, is_member);
+        }
+    }
+
+    fn add_prefix(&mut self, prefix: String, is_member: bool) {
+        *self.prefixes.entry(prefix).or_default() |= is_member;
+    }
+
+    /// Returns the prefix of the owner, if a right is exactly a shared folder. A replica gets the
+    /// rights of a forwarded request as one list, so only this shape tells that it is a share.
+    fn owner_of(&self, limit: &Limit) -> Option<String> {
+        let folder = self.folders?.folder_of(&limit.prefix)?;
+        (folder.prefix == limit.prefix).then_some(folder.owner_prefix)
     }
 }
 

@@ -48,6 +48,18 @@ impl Conflicts {
         collection: Option<Collection>,
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
+        let audited = caller.begin_read("conflicts");
+        let audited = audited.with_prefix(collection, &request.prefix);
+        audited.record_page(self.read_page(caller, session, collection, request).await)
+    }
+
+    async fn read_page(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        collection: Option<Collection>,
+        request: PageRequest,
+    ) -> Result<Page, ServiceError> {
         let after = request.after.as_deref().map(Cursor::decode).transpose()?;
         let resumed = after.as_ref().map(|after| after.id.collection());
         if let Some(collection) = collection {
@@ -112,7 +124,7 @@ impl Conflicts {
                 limit: MAX_COUNTED - count,
             };
             let page = self
-                .list(caller, session, Some(collection), request)
+                .read_page(caller, session, Some(collection), request)
                 .await?;
             count += page.items.len();
             after = page.next;
@@ -143,19 +155,24 @@ impl Conflicts {
         }
         let reader = self.reads.read_entity(caller, session, &id).await?;
         let list = ConflictList::new(&self.local, caller, after).await?;
-        caller
-            .long_read(move || {
-                let mut page = PageBuilder::new(request.limit);
-                if list
-                    .add_item(&mut page, &id, &reader.entity(&id)?, reader.now_ms)
-                    .is_none()
-                {
-                    let detail = format!("there is no such item in {}", id.collection());
-                    return Err(ServiceError::NotFound(detail));
-                }
-                page.finish()
-            })
-            .await
+        let audited = caller.begin_read("conflicts").with_entity(&id);
+        let page = caller.long_read(move || {
+            let mut page = PageBuilder::new(request.limit);
+            if list
+                .add_item(
+                    &mut page,
+                    &id,
+                    &reader.unaudited_entity(&id)?,
+                    reader.now_ms,
+                )
+                .is_none()
+            {
+                let detail = format!("there is no such item in {}", id.collection());
+                return Err(ServiceError::NotFound(detail));
+            }
+            page.finish()
+        });
+        audited.record_page(page.await)
     }
 }
 
@@ -192,7 +209,7 @@ impl ConflictList {
             let conflicts = MapConflicts::new(entity, now_ms);
             let exists = conflicts.count() > 0 || Map::read(entity, now_ms).is_some();
             let conflicts = conflicts
-                .iter()
+                .distinct()
                 .map(|lost| (Position::new(&lost.position()), move || lost.describe()));
             return exists.then(|| self.add(page, id, conflicts.collect()));
         }

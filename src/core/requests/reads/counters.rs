@@ -42,6 +42,17 @@ impl CounterReads {
         session: &Session,
         id: &EntityId,
     ) -> Result<Counter, ServiceError> {
+        let counter = self.read(caller, session, id).await?;
+        caller.begin_read("get").with_entity(id).end_read(1);
+        Ok(counter)
+    }
+
+    async fn read(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        id: &EntityId,
+    ) -> Result<Counter, ServiceError> {
         let needs = self
             .reads
             .begin_reading(caller, session, id.partition().into())
@@ -56,7 +67,8 @@ impl CounterReads {
 
     /// Waits until a counter stands at `expected` or higher, at most for `wait`, and returns it.
     ///
-    /// A request that two nodes have accepted counts once.
+    /// A request that two nodes have accepted counts once. The wait is not in the audit log,
+    /// because it follows a [`Self::get`], which orders it after the session.
     pub async fn wait_for(
         &self,
         caller: &Caller,
@@ -77,7 +89,7 @@ impl CounterReads {
         let mut changes = watch();
         let mut can_wait = !wait.is_zero();
         loop {
-            let mut counter = self.get(caller, &Session::default(), id).await?;
+            let mut counter = self.read(caller, &Session::default(), id).await?;
             if counter.value >= expected {
                 let needs = RequiredWrites::default();
                 counter = self

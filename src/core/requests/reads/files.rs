@@ -49,7 +49,10 @@ impl Reads {
             .await?;
         let views = self.view_source(needs);
         let now_ms = caller.clock.unix_ms();
-        caller
+        let mut audited = caller
+            .begin_read("file")
+            .with_key(Some(Collection::Kv), &key);
+        let file = caller
             .long_read(move || {
                 let entity = views.view()?.entity(&record)?.unwrap_or_default();
                 let info = Map::read(&entity, now_ms)
@@ -69,7 +72,9 @@ impl Reads {
                     hash: Context::new(&SHA256),
                 })
             })
-            .await
+            .await;
+        audited.add_items(file.is_ok().into());
+        audited.record(file)
     }
 }
 

@@ -142,10 +142,13 @@ impl MapQueries {
             .search(caller, needs, search)
             .await?;
         let next = matches.last.clone().map(|last| encode_cursor(&query, last));
-        Ok(Page {
-            next: next.transpose()?,
-            items: matches.into_items(),
-        })
+        caller
+            .begin_read(if limit.is_some() { "search" } else { "count" })
+            .with_prefix(Some(Collection::Maps), &query.prefix)
+            .record_page(Ok(Page {
+                next: next.transpose()?,
+                items: matches.into_items(),
+            }))
     }
 
     async fn decode_cursor(
@@ -165,7 +168,7 @@ impl MapQueries {
                 .reads
                 .read_entity(caller, session, &id)
                 .await?
-                .entity(&id)?;
+                .unaudited_entity(&id)?;
         }
         let map = Map::read(&entity, self.local.now_ms());
         Ok(Some(cursor.into_position(query, map.as_ref())))

@@ -58,7 +58,7 @@ impl LargeDeletions {
         let reader = self
             .reads
             .read_partition(caller, &session, key.id().partition());
-        let mut reader = reader.await?;
+        let mut reader = reader.await?.without_read_audit();
         // Expired members are removed too, because another node may have renewed them.
         reader.now_ms = 0;
         let members = reader.members(key.clone(), after, MAX_MEMBERS_PER_WRITE, |member| {

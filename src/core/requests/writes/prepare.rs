@@ -62,6 +62,7 @@ impl Preparation {
             region: self.region.clone(),
             idempotency_lifetime_ms: self.idempotency_lifetime_ms,
             grant: caller.grant().cloned(),
+            is_user: caller.user_id().or(caller.limited_token()).is_some(),
             quotas: None,
             schemas: self.schemas.get(&store.snapshot())?,
             others: None,

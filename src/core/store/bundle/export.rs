@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{
-    Cursor, Cut, EntityId, LeafScope, PartitionId, PartitionSet, PartitionState,
+    Cursor, Cut, EntityId, LeafScope, PartitionId, PartitionSet, PartitionState, ScopeFilter,
 };
 use grapevine_secret::{KeyPair, PublicKey, SecretKeys};
 
@@ -99,7 +99,7 @@ impl Export {
     pub fn within(mut self, scope: Option<Arc<LeafScope>>) -> Self {
         if scope.is_some() {
             self.may_reset = PartitionSet::ALL;
-            self.remaining = Box::new(scope_rules::shared_partitions().iter());
+            self.remaining = Box::new(ScopeFilter::partitions().iter());
         }
         Self { scope, ..self }
     }
@@ -108,7 +108,7 @@ impl Export {
     fn head(&self, state: &State, id: PartitionId) -> (Arc<PartitionState>, Option<PartitionHead>) {
         let known = self.since.vector(id);
         let ours = match self.scope_in(id) {
-            Some(scope) => Arc::new(scope_rules::project(state, id, scope)),
+            Some(scope) => scope_rules::project(state, id, scope),
             None => Arc::clone(state.partition(id)),
         };
         // A leaf with writes that it cannot give to this hub needs the whole partition, to reset
@@ -131,9 +131,9 @@ impl Export {
             .is_none_or(|scope| scope.may_receive(id))
     }
 
-    fn scope_in(&self, id: PartitionId) -> Option<&LeafScope> {
+    fn scope_in(&self, id: PartitionId) -> Option<&Arc<LeafScope>> {
         self.scope
-            .as_deref()
+            .as_ref()
             .filter(|_| id != PartitionId::member_list())
     }
 

@@ -418,11 +418,18 @@ impl<'a> PendingOps<'a> {
         let Some(current) = self.current.take().filter(|_| !self.is_incomplete) else {
             return Ok(());
         };
+        let clock = current.head().clock;
+        let mut cursor = None;
         self.settle(0)?;
+        loop {
+            let op = current.drop_missing(&*self.store.snapshot(), cursor.as_ref())?;
+            let Some(op) = op else { break };
+            cursor = op.entities.last().map(|entity| entity.id.clone());
+            self.enqueue(op, clock)?;
+            self.settle(0)?;
+        }
         let snapshot = self.store.snapshot();
-        let head = current.head();
-        let ours = snapshot.state().partition(head.partition);
-        let clock = head.clock;
+        let ours = snapshot.state().partition(current.head().partition);
         self.enqueue(current.finish(ours), clock)
     }
 

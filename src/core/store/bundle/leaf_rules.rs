@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{EntityCells, LeafId, LeafScope, PartitionSet, RejoinCause};
+use grapevine_model::{EntityCells, LeafId, LeafScope, PartitionId, PartitionSet, RejoinCause};
 
 use super::{
     format::{BundleError, BundleHeader, PartitionHead},
@@ -100,7 +100,8 @@ impl LeafCheck {
         let ours = &self.ours.partition(head.partition).vector;
         match &self.scope {
             Some(scope) if PartitionSet::USER.contains(head.partition) => {
-                scope_rules::is_clean(scope, ours, head, entities)
+                ours.includes(&scope_rules::without_mark(&head.frontier.vector))
+                    && scope.is_clean(ours, &head.vector, entities)
             }
             Some(_) | None => self
                 .leaf
@@ -119,8 +120,25 @@ pub(super) fn plan_at_leaf(
 ) -> Result<Plan, BundleError> {
     let ours = snapshot.state().partition(head.partition);
     let plan = head.plan(ours, admission)?;
+    // The hub was restored, or the bundle is old. A reset would take a write prefix away.
+    let scopes = snapshot.state().scopes();
+    if head.partition != PartitionId::member_list()
+        && let Some(scope) = scopes.and_then(|scopes| scopes.iter().next())
+        && scope.has_more_additions(head.vector.get(LeafScope::MARK))
+    {
+        return Ok(Plan::Defer);
+    }
     if !head.base.is_empty() || !ours.damaged.is_empty() {
         return Ok(plan);
+    }
+    // The pages of a reset change the scope mark of the vector, and only its end that of the GC
+    // frontier. So an earlier import has ended in the middle.
+    let last_mark = ours.frontier.vector.get(LeafScope::MARK);
+    if PartitionSet::USER.contains(head.partition)
+        && ours.vector.get(LeafScope::MARK) != last_mark
+        && head.vector.get(LeafScope::MARK) >= last_mark
+    {
+        return Ok(Plan::Rejoin(RejoinCause::Frontier));
     }
     Ok(match newest_refused_write(leaf, snapshot, head)? {
         Some(time) if time <= head.clock => Plan::Rejoin(RejoinCause::Frontier),

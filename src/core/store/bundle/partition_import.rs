@@ -1,15 +1,18 @@
 //! Turns the pages of one partition of a bundle into operations for the store.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
 use grapevine_crdt::raw::{Entity, Seq, VersionVector};
 use grapevine_model::{
-    CellName, Claim, ClusterMark, EntityCells, EntityState, Frontier, LeafId, LeafScope, Op,
-    PartitionSet, PartitionState, RejoinBuilder,
+    CellName, Claim, ClusterMark, EntityCells, EntityId, EntityState, Frontier, LeafId, LeafScope,
+    Op, PartitionSet, PartitionState, RejoinBuilder, short_hash,
 };
 
 use super::{BundleError, PartitionHead, Plan};
-use crate::{Rows, StoreError, entity_hash, read_entity};
+use crate::{Rows, StoreError, Table, entity_hash, read_entity, row_format, rows::try_scan};
+
+/// Maximum number of entities that one operation of a reset drops.
+const MAX_DROPPED_ENTITIES: usize = 4_096;
 
 /// The import of one partition.
 #[derive(Debug)]
@@ -20,6 +23,9 @@ pub struct PartitionImport {
     rejoin: Option<(RejoinBuilder, VersionVector)>,
     /// The scope of the leaf that has written this user data.
     scope: Option<Arc<LeafScope>>,
+    /// In a reset of user data, the hashes of the keys in the bundle. Its pages are not sorted by
+    /// key, so only their end shows which entities it lacks.
+    key_hashes: BTreeSet<u128>,
 }
 
 impl PartitionImport {
@@ -41,6 +47,7 @@ impl PartitionImport {
             plan,
             rejoin,
             scope: None,
+            key_hashes: BTreeSet::new(),
         })
     }
 
@@ -135,6 +142,13 @@ impl PartitionImport {
         if let Some(scope) = &self.scope {
             scope.retain_writable(&mut entities);
         }
+        if self.is_paged_reset() && !entities.is_empty() {
+            let keys = entities
+                .iter()
+                .map(|entity| row_format::entity_key(partition, &entity.id));
+            self.key_hashes.extend(keys.map(|key| short_hash(&key)));
+            return Ok(self.reset(entities).expect("the reset has entities"));
+        }
         if let Some((builder, ours)) = &mut self.rejoin {
             entities = builder.add(entities.into_iter().map(|entity| state(entity, ours)));
             if builder.is_too_large() {
@@ -146,6 +160,48 @@ impl PartitionImport {
             entities,
             claim: Claim::Nothing,
         })
+    }
+
+    /// After the last page of a reset, returns an operation for the next entities in `rows` that
+    /// the bundle lacks. They follow the entity `after`. `None` if there are no more.
+    pub(super) fn drop_missing(
+        &self,
+        rows: &dyn Rows,
+        after: Option<&EntityId>,
+    ) -> Result<Option<Op>, StoreError> {
+        if !self.is_paged_reset() {
+            return Ok(None);
+        }
+        let [from, end] = row_format::keys_after(self.head.partition, after);
+        let mut missing = Vec::new();
+        try_scan(
+            rows,
+            Table::Entities.range_after(&from, &end),
+            &mut |key, _| {
+                if missing.len() == MAX_DROPPED_ENTITIES {
+                    return Ok(ControlFlow::Break(()));
+                }
+                if !self.key_hashes.contains(&short_hash(key)) {
+                    missing.push(EntityCells {
+                        id: row_format::parse_entity_key(key)?,
+                        fence: None,
+                        cells: Vec::new(),
+                    });
+                }
+                Ok(ControlFlow::Continue(()))
+            },
+        )?;
+        Ok(self.reset(missing))
+    }
+
+    fn is_paged_reset(&self) -> bool {
+        let builder = self.rejoin.as_ref().map(|(builder, _)| builder);
+        builder.is_some_and(|builder| builder.is_paged(self.head.partition))
+    }
+
+    fn reset(&self, entities: Vec<EntityCells>) -> Option<Op> {
+        let (builder, _) = self.rejoin.as_ref()?;
+        builder.reset_entities(entities, &self.head.vector, &self.head.frontier)
     }
 
     /// Returns the last operation. It must wait until those of all pages are durable.

@@ -6,61 +6,24 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::{Seq, Timestamp, VersionVector};
-use grapevine_model::{
-    EntityCells, Frontier, LeafId, LeafScope, PartitionId, PartitionSet, PartitionState,
-};
+use grapevine_model::{LeafScope, PartitionId, PartitionState, ScopeFilter};
 
-use super::format::PartitionHead;
 use crate::{Snapshot, State, StoreError};
 
-/// Returns the partitions that pass between a hub and a scoped leaf. Each has its own checkpoints.
-pub(super) fn shared_partitions() -> PartitionSet {
-    PartitionSet::ALL.difference(PartitionId::checkpoints().into())
-}
-
 /// Returns a partition of a hub with the vector and the GC frontier that a leaf sees.
-pub(super) fn project(state: &State, partition: PartitionId, scope: &LeafScope) -> PartitionState {
-    let scopes = state.scopes().into_iter().flat_map(|scopes| scopes.iter());
-    let writers: Vec<&Arc<LeafScope>> = scopes.filter(|other| scope.sees(other)).collect();
-    let visible = |vector: &VersionVector| {
-        let entries = vector.iter().filter(|(replica, _)| {
-            !LeafId::is_scoped(*replica) || writers.iter().any(|writer| writer.owns(*replica))
-        });
-        entries
-            .collect::<VersionVector>()
-            .with([(LeafScope::MARK, scope.version())])
-    };
+pub(super) fn project(
+    state: &State,
+    partition: PartitionId,
+    scope: &Arc<LeafScope>,
+) -> Arc<PartitionState> {
     let whole = state.partition(partition);
-    let mut projected = PartitionState::default();
-    projected.join(&visible(&whole.vector));
-    projected.raise_frontier(&Frontier {
-        vector: visible(&whole.frontier.vector),
-        rank: whole.frontier.rank,
-    });
-    projected.unclaimed = whole.unclaimed;
-    projected.damaged = Arc::clone(&whole.damaged);
-    projected
+    let all = state.scopes().cloned().unwrap_or_default();
+    ScopeFilter::new(scope, &all, &whole.vector).project(whole)
 }
 
 /// Returns `vector` as a hub would store it.
 pub(super) fn without_mark(vector: &VersionVector) -> VersionVector {
     vector.with([(LeafScope::MARK, Seq::ZERO)])
-}
-
-/// Returns true if a hub with the vector `ours` may claim the writes of a leaf, as far as these
-/// `entities` of its bundle show. It must have all foreign writes that have replaced them.
-pub(super) fn is_clean(
-    scope: &LeafScope,
-    ours: &VersionVector,
-    head: &PartitionHead,
-    entities: &[EntityCells],
-) -> bool {
-    let writable = entities.iter().filter(|entity| scope.may_write(&entity.id));
-    let mut dots = writable
-        .flat_map(|entity| &entity.cells)
-        .map(|new| new.cell.dot);
-    ours.includes(&without_mark(&head.frontier.vector))
-        && dots.all(|dot| scope.owns(dot.replica) || ours.covers(dot) || !head.vector.covers(dot))
 }
 
 /// At a leaf: returns the time at which an admin has set its scope.

@@ -15,7 +15,10 @@ impl Store {
         let snapshot = self.snapshot();
         let version = Some((
             reopens,
-            snapshot.state().partition(PartitionId::tokens()).steps,
+            snapshot
+                .state()
+                .partition(PartitionId::tokens())
+                .change_count,
         ));
         let before = Arc::clone(snapshot.state().indexes());
         let mut steps = before.next_steps();

@@ -12,7 +12,7 @@ use redb::{Database, DatabaseError, StorageBackend};
 
 use super::{
     data::{disk_reads::DiskReads, page_checksums::PageChecksums, write_back::WriteBack},
-    reserve,
+    space::{self, Backlog, Space, SpaceLevel},
     wal::file::WalFile,
 };
 
@@ -38,9 +38,16 @@ pub(crate) trait Disk: Send + Sync + 'static {
         Weak::new()
     }
 
-    /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in
-    /// `data.redb` yet. If nothing is left, it gives the reserve free for deletions.
-    fn has_space(&self, directory: &Path, pending: u64) -> bool;
+    /// See [`space::measure`].
+    fn measure_space(
+        &self,
+        _directory: &Path,
+        _used: u64,
+        _backlog: Backlog,
+        _last: SpaceLevel,
+    ) -> Space {
+        Space::UNLIMITED
+    }
 
     /// Checks that the files in `directory` can grow again. `longest` is the length of the longest
     /// one.
@@ -48,8 +55,8 @@ pub(crate) trait Disk: Send + Sync + 'static {
 }
 
 /// The free space that a full disk must have again before the store writes to it. With less, the
-/// next batch would fail too.
-const MIN_FREE_BYTES: usize = 4 * 1024 * 1024;
+/// log could not grow by a segment.
+const MIN_FREE_BYTES: usize = 1024 * 1024;
 
 /// A temporary file that tests whether there is space.
 const PROBE: &str = "room.probe";
@@ -85,10 +92,16 @@ impl Disk for FileSystem {
         lock(&self.pages).clone()
     }
 
-    fn has_space(&self, directory: &Path, pending: u64) -> bool {
-        reserve::keep(directory, pending).unwrap_or_else(|error| {
+    fn measure_space(
+        &self,
+        directory: &Path,
+        used: u64,
+        backlog: Backlog,
+        last: SpaceLevel,
+    ) -> Space {
+        space::measure(directory, used, backlog, last).unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot find out whether the disk has space");
-            true
+            Space::UNLIMITED
         })
     }
 

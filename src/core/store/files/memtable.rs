@@ -26,6 +26,7 @@ use bytes::Bytes;
 use grapevine_model::PARTITIONS;
 
 use super::memtable::shard::Shard;
+use super::space::{Backlog, Space};
 use crate::{
     RowChange, RowValue, StoreError, StoredEntity, Table, options::BatchLimits,
     row_format::plain_value_length, rows::Order,
@@ -200,6 +201,19 @@ impl Memtable {
     /// Returns true if the memtable is large enough to be written to `data.redb`.
     pub(crate) fn is_full(&self, limits: &BatchLimits) -> bool {
         self.percent(limits) >= 100
+    }
+
+    /// Returns true if its flush may need all the space that the disk has for one.
+    pub(crate) fn needs_all_of(&self, space: Space) -> bool {
+        self.len() > 0 && self.backlog().flush_bytes() >= space.max_flush_bytes
+    }
+
+    /// Returns its size, for the rules of a full disk.
+    pub(crate) fn backlog(&self) -> Backlog {
+        Backlog {
+            rows: self.len(),
+            bytes: self.bytes(),
+        }
     }
 
     /// Returns how full the memtable is.

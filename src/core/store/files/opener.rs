@@ -11,10 +11,11 @@ use uuid::Uuid;
 
 pub(crate) use super::disk::{DATA, WAL};
 use super::{
-    data::{Data, Mark},
+    data::{Data, Mark, view::DataView},
     disk::Disk,
     memtable::Memtable,
     rebuild::{Losses, Rebuild},
+    space::{Backlog, Space, SpaceLevel},
     wal::{Wal, format::check_format},
 };
 use crate::{
@@ -69,8 +70,7 @@ impl Opener {
                 present: DATA,
             });
         }
-        // A start on a full disk needs the space of the reserve.
-        self.has_space(0);
+        self.release_reserve_if_full();
         let new_store_id = (!data_exists).then(Uuid::now_v7);
         let mut wal = self.open_wal(new_store_id)?;
         if !data_exists && !wal.is_empty() {
@@ -161,10 +161,22 @@ impl Opener {
         Ok(data)
     }
 
-    /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in
-    /// `data.redb` yet. If nothing is left, it gives the reserve free for deletions.
-    pub(crate) fn has_space(&self, pending: u64) -> bool {
-        self.disk.has_space(&self.options.directory, pending)
+    /// Measures the space of the disk. `view` shows `data.redb`, which lacks the `backlog`.
+    pub(crate) fn measure_space(&self, view: &DataView, backlog: Backlog, last: Space) -> Space {
+        // A file that has failed counts as one without free pages.
+        let used = view.used_bytes().unwrap_or(u64::MAX);
+        self.disk
+            .measure_space(&self.options.directory, used, backlog, last.level)
+    }
+
+    /// Makes space for opening the files on a full disk. No flush may be running.
+    pub(crate) fn release_reserve_if_full(&self) {
+        self.disk.measure_space(
+            &self.options.directory,
+            u64::MAX,
+            Backlog::default(),
+            SpaceLevel::Ample,
+        );
     }
 
     /// Checks that the files can grow again after the storage was full.
@@ -179,16 +191,25 @@ impl Opener {
 
     /// Reads all data. The memtable gets what is only in the write-ahead log. It has space for all
     /// of it after a crash, so the start need not write to `data.redb`, which could take seconds.
+    /// Only a nearly full disk needs smaller flushes.
     pub(crate) fn replay(&self, files: &mut Files) -> Result<ReplayedState, StoreError> {
-        let mut limits = self.options.batch();
-        if !self.has_space(0) {
-            limits = limits.on_a_full_disk();
-        }
+        self.replay_with(files, |_| {})
+    }
+
+    /// Like [`Self::replay`], and calls `on_flush` with each new view. Readers must change to it,
+    /// because an old view keeps its pages in use.
+    pub(crate) fn replay_with(
+        &self,
+        files: &mut Files,
+        on_flush: impl Fn(Arc<DataView>),
+    ) -> Result<ReplayedState, StoreError> {
+        let limits = self.options.batch();
         let Files { wal, data } = files;
         data.build_search_index()?;
         let (mut mark, mut base) = data.load()?;
         let mut applied = mark.number;
         let mut view = data.view()?;
+        let mut space = self.measure_space(&view, Backlog::default(), Space::UNLIMITED);
         let mut state = base.clone();
         let mut active: Arc<Memtable> = Arc::default();
         let mut replayed: u64 = 0;
@@ -212,10 +233,12 @@ impl Opener {
                 clock: state.clock(),
             };
             replayed += 1;
-            if active.percent(&limits) >= FULLEST_PERCENT {
+            if active.percent(&limits) >= FULLEST_PERCENT || active.needs_all_of(space) {
                 data.apply(&active, &base, &state, &mark)?;
                 applied = number;
                 view = data.view()?;
+                on_flush(view.clone());
+                space = self.measure_space(&view, Backlog::default(), space);
                 base = state.clone();
                 active = Arc::default();
             }

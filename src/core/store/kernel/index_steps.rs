@@ -28,7 +28,7 @@ impl WriteBatch<'_> {
         let catalog = Arc::clone(self.state.indexes());
         let changed = match step {
             IndexStep::Reconcile => self.store_indexes(&catalog.differences(self)?)?,
-            IndexStep::Build => self.has_space && self.continue_build(&catalog)?,
+            IndexStep::Build => self.has_space() && self.continue_build(&catalog)?,
             IndexStep::Drop => self.continue_drop(&catalog)?,
         };
         if changed {

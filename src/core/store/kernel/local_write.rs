@@ -3,94 +3,147 @@
 //! The operation has the same form as one that a peer sends. So both take the same path into the
 //! store, and give the same result.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, PnCounterView, ReplicaId, Value,
+    CausalContext, Dot, Entity, FieldCell, HybridClock, PnCounterView, ReplicaId, Timestamp, Value,
 };
-use grapevine_model::{Claim, EntityCells, EntityId, Op};
+use grapevine_model::{Claim, EntityCells, EntityId, Mutation, Op, PartitionState};
 
-use super::{Edit, WriteBatch, origin::CellOrigin};
-use crate::{StoreError, require_intact, rows::require};
+use super::{Edit, WriteBatch, merge::LoadedEntity, origin::CellOrigin};
+use crate::{Rows, StoreError, StoredEntity, require_intact, rows::require};
 
-impl WriteBatch<'_> {
-    /// Makes one local write under `replica`: asks `decide` for the cells, merges them, and
-    /// advances the vector. An entity with a fence keeps it.
-    ///
-    /// If `decide` returns an error or no cells, nothing changes and the next write gets the same
-    /// dot. The result for no cells is `Ok(None)`. The inner error is that of `decide`, and the
-    /// outer one that of the store.
-    pub fn write<E>(
-        &mut self,
-        id: &EntityId,
-        replica: ReplicaId,
-        now_unix_ms: u64,
-        decide: impl FnOnce(Edit<'_>) -> Result<Vec<FieldCell>, E>,
-    ) -> Result<Result<Option<Dot>, E>, StoreError> {
-        self.write_under(None, id, replica, now_unix_ms, decide)
+/// A local write that has its dot and its time, but no cells yet. If it is dropped, the next write
+/// gets the same dot.
+#[derive(Debug)]
+pub struct LocalWrite<'a> {
+    id: &'a EntityId,
+    stored: StoredEntity,
+    partition: Arc<PartitionState>,
+    dot: Dot,
+    time: Timestamp,
+}
+
+impl<'i> LocalWrite<'i> {
+    /// Returns the entity that it changes.
+    #[must_use]
+    pub const fn id(&self) -> &'i EntityId {
+        self.id
     }
 
-    /// Like [`Self::write`], with the fence of a lease, if any. It must not be below that of the
-    /// entity. A greater fence removes the stored cells, so `decide` must then return the whole
-    /// entity.
-    pub fn write_under<E>(
+    /// Returns what a command needs to make its cells.
+    #[must_use]
+    pub fn edit<'a>(&'a self, rows: &'a dyn Rows) -> Edit<'a> {
+        Edit {
+            entity: &self.stored.entity,
+            dot: self.dot,
+            time: self.time,
+            frontier: &self.partition.frontier,
+            vector: &self.partition.vector,
+            rows,
+        }
+    }
+}
+
+impl WriteBatch<'_> {
+    /// Makes one local write under `replica`, with the cells that `decide` returns. The inner error
+    /// is that of `decide`, and the outer one that of the store.
+    pub fn write<M: Into<Mutation>, E>(
         &mut self,
-        fence: Option<&Fence>,
         id: &EntityId,
         replica: ReplicaId,
         now_unix_ms: u64,
-        decide: impl FnOnce(Edit<'_>) -> Result<Vec<FieldCell>, E>,
+        decide: impl FnOnce(Edit<'_>) -> Result<M, E>,
     ) -> Result<Result<Option<Dot>, E>, StoreError> {
-        let partition = id.partition();
-        require(self, partition)?;
-        require_intact(self, |damaged| damaged == id)?;
-        let stored = self.load(partition, id)?;
-        let state = self.state.partition(partition);
+        let write = self.begin_write(id, replica, now_unix_ms)?;
+        match decide(write.edit(self)) {
+            Ok(cells) => self.finish_write(write, cells.into()).map(Ok),
+            Err(error) => Ok(Err(error)),
+        }
+    }
 
+    /// Reads the entity `id`, and gives the next write of `replica` its dot and its time.
+    pub(crate) fn begin_write<'a>(
+        &mut self,
+        id: &'a EntityId,
+        replica: ReplicaId,
+        now_unix_ms: u64,
+    ) -> Result<LocalWrite<'a>, StoreError> {
+        require(self, id.partition())?;
+        require_intact(self, |damaged| damaged == id)?;
+        let stored = self.load(id.partition(), id)?;
+        let partition = Arc::clone(self.state.partition(id.partition()));
         // The dot is the name of the write: this replica, and its next number in this partition.
-        let last_seq = state.vector.get(replica);
-        let dot = Dot::new(replica, last_seq.next().ok_or(StoreError::Exhausted)?);
+        let seq = partition.vector.get(replica).next();
+        let dot = Dot::new(replica, seq.ok_or(StoreError::Exhausted)?);
         // The time is later than all that this node has seen, even if its own clock is behind.
         let time = HybridClock::resume(self.state.clock())
             .tick(now_unix_ms)
             .map_err(|_| StoreError::Exhausted)?;
-
-        let edit = Edit {
-            entity: &stored.entity,
+        Ok(LocalWrite {
+            id,
+            stored,
+            partition,
             dot,
             time,
-            frontier: &state.frontier,
-            vector: &state.vector,
-            rows: &*self,
-        };
-        let cells = match decide(edit) {
-            Ok(cells) if cells.is_empty() => return Ok(Ok(None)),
-            Ok(cells) => cells,
-            Err(error) => return Ok(Err(error)),
-        };
+        })
+    }
+
+    /// Stores the cells of `write`, and advances the vector. An entity with a fence keeps it.
+    /// Without cells, nothing changes, and the result is `None`.
+    pub(crate) fn finish_write(
+        &mut self,
+        write: LocalWrite<'_>,
+        mutation: Mutation,
+    ) -> Result<Option<Dot>, StoreError> {
+        let LocalWrite {
+            id,
+            stored,
+            partition,
+            dot,
+            time,
+        } = write;
+        let (cells, fence, merged) = mutation.into_parts();
+        if cells.is_empty() {
+            return Ok(None);
+        }
+        let replica = dot.replica;
         self.state.require_writable(replica, id)?;
-        let fence = fence.or(stored.entity.fence());
-        debug_assert!(fence >= stored.entity.fence());
+        let fence = fence.or_else(|| stored.entity.fence().cloned());
+        debug_assert!(fence.as_ref() >= stored.entity.fence());
         debug_assert!(is_one_write(&cells, dot));
+        debug_assert!(
+            Arc::ptr_eq(&partition, self.state.partition(id.partition())),
+            "another write has taken the dot"
+        );
+        // The command has merged with the stored fence, and has not looked for a clash. A peer can
+        // have sent a cell with our dot only if there are unclaimed cells.
+        let merged =
+            merged.filter(|_| fence.as_ref() == stored.entity.fence() && partition.unclaimed == 0);
+        debug_assert!(
+            merged
+                .as_ref()
+                .is_none_or(|merged| *merged == grapevine_model::merged(&stored.entity, &cells))
+        );
 
         let op = Op {
-            partition,
+            partition: id.partition(),
             claim: Claim::Advance {
                 replica,
-                after: last_seq,
+                after: partition.vector.get(replica),
                 upto: dot.seq,
                 needs: dependencies(id, &stored.entity, &cells, replica),
             },
             entities: vec![EntityCells {
                 id: id.clone(),
-                fence: fence.cloned(),
+                fence,
                 cells,
             }],
         };
         self.origin = CellOrigin::Local;
-        self.execute(op, Some(stored))?;
+        self.execute(op, Some(LoadedEntity { stored, merged }))?;
         self.state.observe(time);
-        Ok(Ok(Some(dot)))
+        Ok(Some(dot))
     }
 }
 

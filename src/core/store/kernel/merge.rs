@@ -13,12 +13,30 @@ use super::{
     replace::{PreviousRows, difference},
 };
 use crate::{
-    Rows, StoreError, StoredEntity, Table, large_entity::FieldChange, row_format, rows::try_scan,
+    Rows, StoreError, StoredEntity, Table, files::space::SpaceLevel, large_entity::FieldChange,
+    row_format, rows::try_scan,
 };
 
 /// The reason for a refusal while the disk is nearly full.
 pub(crate) const ONLY_DELETIONS: &str =
     "only deletions are accepted until the disk of the node has space again";
+
+/// A deletion adds rows with the key of its entity to the dot index and to the garbage index.
+const DELETION_INDEX_ROWS: usize = 2;
+
+/// A stored entity that the caller of a merge has read already.
+pub(super) struct LoadedEntity {
+    pub(super) stored: StoredEntity,
+    /// The changed entity, if the caller has also merged the cells.
+    pub(super) merged: Option<Entity>,
+}
+
+impl From<StoredEntity> for LoadedEntity {
+    fn from(stored: StoredEntity) -> Self {
+        let merged = None;
+        Self { stored, merged }
+    }
+}
 
 impl WriteBatch<'_> {
     /// Advances the version vector to include `claimed`.
@@ -53,18 +71,18 @@ impl WriteBatch<'_> {
         before: &PartitionState,
         state: &mut PartitionState,
         entities: &[EntityCells],
-        mut first_entity: Option<StoredEntity>,
+        mut first_entity: Option<LoadedEntity>,
     ) -> Result<bool, StoreError> {
         let mut changed = false;
         for EntityCells { id, fence, cells } in entities {
-            let stored = match first_entity.take() {
-                Some(stored) => stored,
-                None => self.load(partition, id)?,
+            let loaded = match first_entity.take() {
+                Some(loaded) => loaded,
+                None => self.load(partition, id)?.into(),
             };
             let new_cells = cells
                 .iter()
                 .filter(|change| !before.vector.covers(change.cell.dot));
-            changed |= self.merge(partition, state, id, fence.as_ref(), new_cells, stored)?;
+            changed |= self.merge(partition, state, id, fence.as_ref(), new_cells, loaded)?;
         }
         Ok(changed)
     }
@@ -78,7 +96,7 @@ impl WriteBatch<'_> {
         id: &EntityId,
         fence: Option<&Fence>,
         cells: impl Iterator<Item = &'c FieldCell> + Clone,
-        stored: StoredEntity,
+        LoadedEntity { stored, merged }: LoadedEntity,
     ) -> Result<bool, StoreError> {
         if cells.clone().next().is_none() {
             return Ok(false);
@@ -100,14 +118,9 @@ impl WriteBatch<'_> {
         let max_deadlines = self.max_deadlines(id, &entity);
         let old_entity = self.keeps_history(id).then(|| entity.clone());
 
-        if !entity.merge_fence(fence) {
-            return Ok(false);
-        }
-        let mut changed = false;
-        for cell in cells {
-            changed |= self.merge_cell(&mut entity, cell);
-        }
-        if !changed {
+        if let Some(merged) = merged {
+            entity = merged;
+        } else if !self.merge_cells(&mut entity, fence, cells) {
             return Ok(false);
         }
 
@@ -119,7 +132,17 @@ impl WriteBatch<'_> {
             0
         };
         let has_grown = data_bytes > old_data_bytes;
-        if !self.has_space && PartitionSet::USER.contains(partition) && (has_grown || is_new) {
+        let space = if PartitionSet::USER.contains(partition) {
+            self.space
+        } else {
+            SpaceLevel::Ample
+        };
+        // A peer's deletion of an unknown key frees nothing. But without it no pull is complete,
+        // and so no garbage is collected.
+        let is_peer_deletion =
+            self.origin == CellOrigin::Peer && !entity.is_visible() && entity.data_bytes() == 0;
+        let needs_space = has_grown || (is_new && !is_peer_deletion);
+        if needs_space && space != SpaceLevel::Ample {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
         }
         if max_deadlines.is_some_and(|max| FieldIndex::deadline_count(&entity) > max) {
@@ -127,6 +150,10 @@ impl WriteBatch<'_> {
         }
         self.check_unique_dots(partition, id, &old_rows, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
+        let index_bytes = DELETION_INDEX_ROWS * id.key().len();
+        if space == SpaceLevel::Exhausted && row_bytes + index_bytes >= old_row_bytes {
+            return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
+        }
         self.update_history(partition, id, old_entity.as_ref(), &entity)?;
         let exceeded_limit = match data_bytes.cmp(&old_data_bytes) {
             Ordering::Greater => self.origin.exceeded_limit(&entity, row_bytes),
@@ -178,6 +205,22 @@ impl WriteBatch<'_> {
             self.forget_history(partition, id)?;
         }
         Ok(())
+    }
+
+    /// Merges cells that were written under `fence`. Returns true if they changed the entity.
+    fn merge_cells<'c>(
+        &mut self,
+        entity: &mut Entity,
+        fence: Option<&Fence>,
+        cells: impl Iterator<Item = &'c FieldCell>,
+    ) -> bool {
+        let mut changed = false;
+        if entity.merge_fence(fence) {
+            for cell in cells {
+                changed |= self.merge_cell(entity, cell);
+            }
+        }
+        changed
     }
 
     /// Merges one cell. Returns true if the entity changed.

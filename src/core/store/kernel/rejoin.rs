@@ -13,7 +13,8 @@ use std::{
 
 use grapevine_crdt::raw::{Cell, Entity, FieldKey, Rank, Timestamp, VersionVector};
 use grapevine_model::{
-    CellName, Deletions, EntityCells, EntityId, PartitionId, PartitionState, Rejoin, RewriteKind,
+    CellName, CellRewrite, Deletions, EntityCells, EntityId, PartitionId, PartitionSet,
+    PartitionState, Rejoin, RejoinKind, RewriteKind,
 };
 
 use super::{
@@ -45,10 +46,25 @@ impl WriteBatch<'_> {
             // entity, the same dots would go to different cells. So the replay rewrites no cells.
             rewrite.kind = RewriteKind::DropOnly;
         }
-        if let Some(leaf) = rejoin.reset {
-            self.reset((partition, state), leaf, rejoin, rewrite, entities)?;
-            return Ok(true);
+        let (RejoinKind::Reset(leaf) | RejoinKind::ResetPage(leaf, _) | RejoinKind::ResetEnd(leaf)) =
+            rejoin.kind
+        else {
+            return self.merge_state((partition, state), rejoin, rewrite, entities);
+        };
+        if PartitionSet::USER.contains(partition) {
+            return self.reset_user_data((partition, state), leaf, rejoin, rewrite, entities);
         }
+        self.reset((partition, state), leaf, rejoin, rewrite, entities)?;
+        Ok(true)
+    }
+
+    fn merge_state(
+        &mut self,
+        (partition, state): (PartitionId, &mut PartitionState),
+        rejoin: &Rejoin,
+        rewrite: CellRewrite,
+        entities: &[EntityCells],
+    ) -> Result<bool, StoreError> {
         let ours = state.clone();
         self.claim(partition, state, &rejoin.vector)?;
         let mut changed = raise_frontier(state, &rejoin.frontier);

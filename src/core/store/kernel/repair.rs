@@ -21,7 +21,14 @@ impl WriteBatch<'_> {
         let mut changed = false;
         for EntityCells { id, fence, cells } in entities {
             let stored = self.load(partition, id)?;
-            changed |= self.merge(partition, state, id, fence.as_ref(), cells.iter(), stored)?;
+            changed |= self.merge(
+                partition,
+                state,
+                id,
+                fence.as_ref(),
+                cells.iter(),
+                stored.into(),
+            )?;
         }
         Ok(changed)
     }

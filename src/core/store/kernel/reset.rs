@@ -6,12 +6,12 @@
 //!
 //! A leaf with a scope resets its user data too. `scoped_reset` has the rules for those entities.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
-use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, Value, VersionVector};
+use grapevine_crdt::raw::{Cell, Entity, FieldKey, Value, VersionVector};
 use grapevine_model::{
-    CellName, CellRewrite, EntityCells, EntityId, LeafId, PartitionId, PartitionSet,
-    PartitionState, Rejoin, RewriteKind, register_cell,
+    CellName, CellRewrite, EntityCells, EntityId, Frontier, LeafId, PartitionId, PartitionState,
+    Rejoin, RewriteKind, register_cell,
 };
 
 use super::{
@@ -19,10 +19,9 @@ use super::{
     frontier::raise_frontier,
     replace::PreviousRows,
     rewrite::{DotAllocator, tick_after},
-    scoped_reset::ScopedReset,
     unseen_edits::Side,
 };
-use crate::StoreError;
+use crate::{StoreError, Table, row_format, rows::try_scan};
 
 /// The hub's state of one entity.
 #[derive(Default)]
@@ -34,15 +33,6 @@ struct HubEntity<'a> {
 impl HubEntity<'_> {
     fn has(&self, field: &FieldKey, cell: &Cell) -> bool {
         self.names.contains(&CellName::new(field, cell))
-    }
-
-    /// Returns the entity, if the hub has sent all its cells.
-    fn to_entity(&self) -> Entity {
-        let mut entity = Entity::default();
-        if let Some(cells) = self.cells {
-            entity.merge_under(cells.fence.as_ref(), cells.cells.iter().cloned());
-        }
-        entity
     }
 
     /// Returns true if `entity` has each cell of the hub, or a replacement. The system has only
@@ -86,12 +76,7 @@ impl WriteBatch<'_> {
         for cells in entities {
             all.entry(cells.id.clone()).or_default().cells = Some(cells);
         }
-        let mut vector = rejoin.vector.clone();
-        for (replica, seq) in state.vector.raised_above(&rejoin.vector) {
-            if leaf.may_be_ahead(partition, replica) {
-                vector.advance(replica, seq);
-            }
-        }
+        let mut vector = with_own_entries(leaf, partition, &rejoin.vector, &state.vector);
         let mut reset = Reset {
             leaf,
             rejoin,
@@ -99,31 +84,14 @@ impl WriteBatch<'_> {
             before: state.vector.clone(),
             allocator: DotAllocator::new(rewrite.replica, vector.get(rewrite.replica)),
         };
-        let before = state.clone();
-        let scope = self.state.scope_of(rewrite.replica).cloned();
-        let scoped = PartitionSet::USER
-            .contains(partition)
-            .then(|| ScopedReset::new(leaf, scope.as_deref(), rejoin, rewrite, &before));
-        let mut dots = Vec::new();
         let mut is_complete = true;
         for (id, theirs) in &all {
             let stored = self.load(partition, id)?;
-            let entity = if let Some(scoped) = &scoped {
-                scoped.entity(
-                    id,
-                    &stored.entity,
-                    &theirs.to_entity(),
-                    &mut reset.allocator,
-                )?
-            } else {
-                reset.entity(id, &stored.entity, theirs)?
-            };
-            is_complete &= scoped.is_some() || theirs.is_included_in(&entity);
-            dots.extend(entity.dots());
+            let entity = reset.entity(id, &stored.entity, theirs)?;
+            is_complete &= theirs.is_included_in(&entity);
             if entity != stored.entity {
                 let old = PreviousRows::new(id, &stored, self);
                 self.replace(partition, state, id, &old, &entity)?;
-                self.has_reset_user_data |= id.collection().is_of_users();
             }
         }
         if !is_complete {
@@ -134,10 +102,35 @@ impl WriteBatch<'_> {
                 .filter(|(replica, _)| leaf.may_be_ahead(partition, *replica))
                 .collect();
         }
-        set_vector(state, &vector, reset.allocator.last, dots);
-        raise_frontier(state, &rejoin.frontier);
+        vector.advance(rewrite.replica, reset.allocator.last.seq);
         self.observe(reset.allocator.latest);
-        Ok(())
+        self.set_vector((partition, state), &vector, &rejoin.frontier)
+    }
+
+    /// Replaces the vector and the GC frontier, and counts the unclaimed cells again.
+    pub(super) fn set_vector(
+        &self,
+        (partition, state): (PartitionId, &mut PartitionState),
+        vector: &VersionVector,
+        frontier: &Frontier,
+    ) -> Result<(), StoreError> {
+        state.vector = VersionVector::default();
+        state.vector_hash = 0;
+        state.join(vector);
+        state.frontier = Arc::default();
+        state.frontier_hash = 0;
+        raise_frontier(state, frontier);
+        state.unclaimed = 0;
+        state.unclaimed_hash = 0;
+        let [from, end] = row_format::keys_after(partition, None);
+        try_scan(self, Table::Log.range(&from, &end), &mut |key, _| {
+            let dot = row_format::parse_log_key(key)?;
+            if !state.vector.covers(dot) {
+                state.unclaimed += 1;
+                state.unclaimed_hash = state.unclaimed_hash.wrapping_add(state.unclaimed_term(dot));
+            }
+            Ok(ControlFlow::Continue(()))
+        })
     }
 }
 
@@ -191,17 +184,18 @@ impl Reset<'_> {
     }
 }
 
-/// Replaces the vector by `vector` with our `last` write, and empties the GC frontier. `dots` are
-/// those of all stored cells.
-fn set_vector(state: &mut PartitionState, vector: &VersionVector, last: Dot, mut dots: Vec<Dot>) {
-    state.vector = VersionVector::default();
-    state.vector_hash = 0;
-    state.join(vector);
-    state.advance(last.replica, last.seq);
-    state.frontier = Arc::default();
-    state.frontier_hash = 0;
-    dots.retain(|dot| !state.vector.covers(*dot));
-    state.unclaimed = dots.len() as u64;
-    let terms = dots.iter().map(|dot| state.unclaimed_term(*dot));
-    state.unclaimed_hash = terms.fold(0, u128::wrapping_add);
+/// Returns the vector of the hub, with those entries of `ours` in which the leaf may be ahead.
+pub(super) fn with_own_entries(
+    leaf: LeafId,
+    partition: PartitionId,
+    hub: &VersionVector,
+    ours: &VersionVector,
+) -> VersionVector {
+    let mut vector = hub.clone();
+    for (replica, seq) in ours.raised_above(hub) {
+        if leaf.may_be_ahead(partition, replica) {
+            vector.advance(replica, seq);
+        }
+    }
+    vector
 }

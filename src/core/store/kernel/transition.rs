@@ -70,7 +70,7 @@ impl WriteBatch<'_> {
         entities: &[EntityCells],
     ) -> Result<bool, StoreError> {
         match (transition, state.presence) {
-            (Transition::Bootstrap, Presence::Absent) if !self.has_space => {
+            (Transition::Bootstrap, Presence::Absent) if !self.has_space() => {
                 return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
             }
             (Transition::Bootstrap, Presence::Absent) => state.presence = Presence::Bootstrapping,
@@ -111,7 +111,7 @@ impl WriteBatch<'_> {
     fn may_release(&self, partition: PartitionId, condition: Option<ReleaseCondition>) -> bool {
         let current = self.state().layout().map(|stored| ReleaseCondition {
             layout: stored.id,
-            steps: self.state().partition(partition).steps,
+            change_count: self.state().partition(partition).change_count,
         });
         let holds = self.origin == CellOrigin::Wal || condition.is_none() || condition == current;
         holds && PartitionSet::USER.contains(partition)
@@ -129,7 +129,7 @@ impl WriteBatch<'_> {
         };
         *state = PartitionState {
             presence,
-            steps: state.steps,
+            change_count: state.change_count,
             ..PartitionState::default()
         };
         Ok(())

@@ -17,12 +17,14 @@ use grapevine_model::{
 use super::{
     Changes, GcStats, HistoryLimits, ItemChanges, WalEntry,
     frontier::{raise_frontier, without_known_entries},
+    merge::LoadedEntity,
     origin::CellOrigin,
     rewrite::tick_after,
     weight::op_bytes,
 };
 use crate::{
     RowValue, Rows, State, StoreError, StoredEntity, Table,
+    files::space::{Backlog, SpaceLevel},
     prefetch::HistoryKeys,
     row_format,
     usage::changes::{UsageChange, UsageChanges},
@@ -57,8 +59,8 @@ pub struct WriteBatch<'a> {
     pub(super) start_time: Timestamp,
     /// The last row of the history that this batch has deleted because of its age.
     pub(super) history_cursor: Vec<u8>,
-    /// Whether the disk has space for new data. If not, only deletions are accepted.
-    pub(crate) has_space: bool,
+    /// The writes that the disk has space for.
+    pub(crate) space: SpaceLevel,
     /// The differences in usage; `None` if no prefix has a meter.
     pub(crate) usage: Option<UsageChanges>,
     /// The visible changes of the current operation, if its caller wants them.
@@ -67,6 +69,8 @@ pub struct WriteBatch<'a> {
     pub(crate) prepared_index: Option<(EntityId, BTreeSet<Bytes>)>,
     /// True if the current operation is a reset, and has changed an entity of a user.
     pub(super) has_reset_user_data: bool,
+    /// True if the current operation is the page of a reset, and has stopped before its end.
+    pub(super) is_reset_partial: bool,
 }
 
 /// The size of the batch at the beginning of a transaction.
@@ -113,11 +117,25 @@ impl<'a> WriteBatch<'a> {
             },
             start_time: Timestamp::ZERO,
             history_cursor: Vec::new(),
-            has_space: true,
+            space: SpaceLevel::Ample,
             usage: None,
             item_changes: None,
             prepared_index: None,
             has_reset_user_data: false,
+            is_reset_partial: false,
+        }
+    }
+
+    /// Returns true if the disk has space for new data.
+    pub(crate) const fn has_space(&self) -> bool {
+        matches!(self.space, SpaceLevel::Ample)
+    }
+
+    /// Returns its size, for the rules of a full disk.
+    pub(crate) fn backlog(&self) -> Backlog {
+        Backlog {
+            rows: self.dirty.iter().map(BTreeMap::len).sum(),
+            bytes: self.bytes,
         }
     }
 
@@ -222,7 +240,7 @@ impl<'a> WriteBatch<'a> {
         }
         self.origin = CellOrigin::Peer;
         let is_page = matches!(op.claim, Claim::Nothing | Claim::Absorb { .. });
-        let page = (is_page && !self.has_space).then(|| op.clone());
+        let page = (is_page && !self.has_space()).then(|| op.clone());
         let result = self.execute(op, None);
         if let (Err(StoreError::NoSpace(_)), Some(page)) = (&result, page) {
             self.state.observe(announced);
@@ -279,6 +297,7 @@ impl<'a> WriteBatch<'a> {
             kind: RewriteKind::Rejoin { now },
         });
         self.has_reset_user_data = false;
+        self.is_reset_partial = false;
         let outcome = self.apply(op, announced)?;
         if self.has_reset_user_data {
             // In the same commit, so that no crash keeps the old positions valid.
@@ -287,7 +306,11 @@ impl<'a> WriteBatch<'a> {
                 Ok::<_, Infallible>(vec![ResetMark { checkpoints }.put(edit.dot, edit.time)])
             })?;
         }
-        Ok(outcome)
+        Ok(if self.is_reset_partial {
+            Outcome::Partial
+        } else {
+            outcome
+        })
     }
 
     /// Returns the operations as the commit `number`, and the changes that they make.
@@ -325,7 +348,7 @@ impl<'a> WriteBatch<'a> {
     pub(super) fn execute(
         &mut self,
         mut op: Op,
-        loaded: Option<StoredEntity>,
+        loaded: Option<LoadedEntity>,
     ) -> Result<bool, StoreError> {
         if self.savepoint.is_none() {
             self.undo.clear();
@@ -367,7 +390,7 @@ impl<'a> WriteBatch<'a> {
     fn try_execute(
         &mut self,
         op: &Op,
-        loaded: Option<StoredEntity>,
+        loaded: Option<LoadedEntity>,
     ) -> Result<Option<PartitionState>, StoreError> {
         let id = op.partition;
         let before = self.state.partition(id).clone();
@@ -416,7 +439,7 @@ impl<'a> WriteBatch<'a> {
             | Claim::Transition(_) => {}
         }
         changed |= state.vector_hash != before.vector_hash;
-        state.steps += u64::from(changed);
+        state.change_count += u64::from(changed);
         Ok(changed.then_some(state))
     }
 

@@ -2,8 +2,8 @@
 //!
 //! Each page comes from one snapshot, but the next page may come from a later one. The result is
 //! still exact: the reader of the pages advances its vector only after a whole pass over snapshots
-//! with the same content (the same stamp). Otherwise it makes another pass from the vector of the
-//! first one (`docs/design/protocol.md`).
+//! with the same content (the same change count). Otherwise it makes another pass from the vector
+//! of the first one (`docs/design/protocol.md`).
 //!
 //! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot
 //! of each replica. Otherwise a large entity would be sent once for each of its writes.
@@ -156,7 +156,7 @@ impl<'a> UncoveredLog<'a> {
         let mut page = DeltaPage {
             entities: Vec::new(),
             vector: state.vector.clone(),
-            stamp: state.steps,
+            change_count: state.change_count,
             next: None,
             frontier: None,
         };

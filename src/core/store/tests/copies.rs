@@ -70,6 +70,7 @@ pub(super) fn refusal(directory: &Path) -> Result<StoreError, String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn copies_of_different_moments_are_refused_or_open_in_a_sound_state() -> TestResult {
     let directory = tempdir()?;
     let mut copies = Vec::new();

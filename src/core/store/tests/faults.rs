@@ -82,10 +82,6 @@ impl Disk for Fuses {
             .create_with_backend(FailingBackend::open(path, &self.data)?)
     }
 
-    fn has_space(&self, _directory: &Path, _pending: u64) -> bool {
-        true
-    }
-
     fn check_space(&self, _directory: &Path, _longest: u64) -> Result<(), Error> {
         self.wal.check()?;
         self.data.check()
@@ -306,6 +302,7 @@ async fn acknowledged_writes_survive_a_wal_failure_at_any_write() -> TestResult 
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn acknowledged_writes_survive_a_data_redb_failure_at_any_write() -> TestResult {
     for operations in 0..24 {
         fail_after(false, operations * 2).await?;

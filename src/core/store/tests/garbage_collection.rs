@@ -9,6 +9,7 @@ use grapevine_crdt::raw::{
 };
 use grapevine_model::{
     Claim, Collection, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState, Rejoin,
+    RejoinKind,
 };
 use proptest::prelude::*;
 
@@ -178,7 +179,7 @@ impl Node {
             stored: cell_names,
             rewrites_others: !theirs.vector.includes(&ours.frontier.vector),
             returning: false,
-            reset: None,
+            kind: RejoinKind::Merge,
             rewrite: None,
         };
         let op = Op {

@@ -95,12 +95,12 @@ fn keys() -> Vec<EntityId> {
 }
 
 /// The progress of one node with the pages of one partition from another. It advances its vector
-/// after a whole pass over the same content (one stamp). Otherwise it makes another pass from the
-/// vector with which the last pass began.
+/// after a whole pass over the same content (one change count). Otherwise it makes another pass
+/// from the vector with which the last pass began.
 struct Pull {
     base: VersionVector,
     began_with: VersionVector,
-    stamp: u64,
+    change_count: u64,
     cursor: Option<Cursor>,
     stable: bool,
 }
@@ -189,12 +189,12 @@ impl Node {
         let mut pull = self.pulls.remove(&(source, index)).unwrap_or_else(|| Pull {
             base: self.vector(partition),
             began_with: from.vector(partition),
-            stamp: from.state.partition(partition).steps,
+            change_count: from.state.partition(partition).change_count,
             cursor: None,
             stable: true,
         });
         let page = from.page(partition, &pull, entities);
-        pull.stable &= page.stamp == pull.stamp;
+        pull.stable &= page.change_count == pull.change_count;
         let last = page.next.is_none();
         let complete = last && pull.stable;
         let claim = if complete {
@@ -221,7 +221,7 @@ impl Node {
             if last {
                 pull.base = pull.began_with;
                 pull.began_with = from.vector(partition);
-                pull.stamp = from.state.partition(partition).steps;
+                pull.change_count = from.state.partition(partition).change_count;
                 pull.stable = true;
             }
             pull.cursor = page.next;
@@ -379,7 +379,7 @@ fn a_cell_that_changes_while_its_delta_is_read_is_still_sent() {
     let mut pull = Pull {
         base: VersionVector::default(),
         began_with: source.vector(PARTITIONS[0]),
-        stamp: source.state.partition(PARTITIONS[0]).steps,
+        change_count: source.state.partition(PARTITIONS[0]).change_count,
         cursor: None,
         stable: true,
     };
@@ -397,7 +397,10 @@ fn a_cell_that_changes_while_its_delta_is_read_is_still_sent() {
         second.entities.is_empty(),
         "the cell is now before the cursor"
     );
-    assert_ne!(second.stamp, pull.stamp, "the stamp must show the change");
+    assert_ne!(
+        second.change_count, pull.change_count,
+        "the count must show the change"
+    );
     pull.base = pull.began_with.clone();
     pull.cursor = None;
     let again = nodes[0].page(PARTITIONS[0], &pull, 1);

@@ -79,7 +79,7 @@ fn a_delta_has_a_long_map_once_although_its_replicas_wrote_other_entities() -> T
                 Ok::<_, String>(
                     names
                         .flat_map(|name| map.set(&name, b"", edit.dot, edit.time))
-                        .collect(),
+                        .collect::<Vec<_>>(),
                 )
             };
             apply_commit(&mut rows, &mut state, |batch| {

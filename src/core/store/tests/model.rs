@@ -211,6 +211,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
+    #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
     fn a_reader_cannot_tell_where_a_row_is_stored(
         steps in proptest::collection::vec(step(), 1..60),
         batch_rows in 1..20usize,

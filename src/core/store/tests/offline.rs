@@ -131,6 +131,7 @@ async fn a_check_refuses_a_store_in_use_and_creates_no_files() -> TestResult {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn garbage_collection_and_compaction_keep_the_file_small() -> TestResult {
     const KEYS: usize = 300;
     let directory = tempdir()?;

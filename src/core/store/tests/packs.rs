@@ -69,6 +69,7 @@ fn the_packs_of_the_log_are_rewritten_only_after_many_deletions() -> TestResult 
 
 proptest! {
     #[test]
+    #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
     fn readers_of_the_log_see_no_deleted_row(batches in prop::collection::vec(log_changes(), 1..10)) {
         let directory = tempdir().expect("a temporary directory can be made");
         let data = open_data(directory.path()).expect("the file can be created");
@@ -113,6 +114,7 @@ proptest! {
     }
 
     #[test]
+    #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
     fn packs_hold_the_rows_of_all_changes(batches in prop::collection::vec(changes(), 1..8)) {
         let directory = tempdir().expect("a temporary directory can be made");
         let data = open_data(directory.path()).expect("the file can be created");
@@ -155,6 +157,25 @@ fn packs_are_full_when_the_rows_come_in_order() -> TestResult {
     // A row takes about 105 bytes.
     let packs = rows_in(directory.path(), Table::Entities.name())?;
     assert!(packs <= 2_000 * 105 / 4_000 + 3, "{packs} packs");
+    Ok(())
+}
+
+#[test]
+fn scattered_deletions_in_small_flushes_free_packs() -> TestResult {
+    let directory = tempdir()?;
+    let data = open_data(directory.path())?;
+    let key = |number: u32| format!("key{number:09}").into_bytes();
+    let rows = (0..1_000).map(|number| (key(number), Some(vec![7; 500])));
+    write_rows(&data, Table::Entities, rows)?;
+    // No flush changes two neighbouring packs. A tombstone stays of each row.
+    for first in 0..40 {
+        let numbers = (first..1_000).step_by(40);
+        let rows = numbers.map(|number| (key(number), Some(vec![7; 50])));
+        write_rows(&data, Table::Entities, rows)?;
+    }
+    drop(data);
+    let packs = rows_in(directory.path(), Table::Entities.name())?;
+    assert!(packs <= 1_000 * 60 / 1_500, "{packs} packs");
     Ok(())
 }
 

@@ -44,6 +44,7 @@ fn read(store: &Store, acknowledged: &[AtomicU64], stop: &AtomicBool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_row_stays_visible_while_it_moves_to_data_redb() -> TestResult {
     let directory = tempdir()?;
     let store = open(StoreOptions {

@@ -63,7 +63,7 @@ fn release_now(store: &Store) -> Transition {
     let snapshot = store.snapshot();
     Transition::Release(Some(ReleaseCondition {
         layout: snapshot.state().layout().expect("a layout").id,
-        steps: snapshot.state().partition(partition()).steps,
+        change_count: snapshot.state().partition(partition()).change_count,
     }))
 }
 

@@ -40,6 +40,7 @@ fn large_commit(number: u64) -> WalEntry {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn old_records_of_a_reused_segment_are_told_from_new_ones() -> TestResult {
     let directory = tempdir()?;
     let path = directory.path().join("wal.log");

@@ -9,14 +9,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, Fence, FieldCell, Timestamp};
-use grapevine_model::{EntityId, Usage};
+use grapevine_crdt::raw::{Entity, Timestamp};
+use grapevine_model::{EntityId, Mutation, Usage};
 use grapevine_telemetry::traces::WriteSpans;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::queued_write::{CommitResult, Incarnation, QueuedWrite};
-use crate::{Edit, PrefetchedEntity, Rows, StoreError, UsageMeter, WriteBatch, error::WriteError};
+use crate::{
+    Edit, LocalWrite, PrefetchedEntity, Rows, StoreError, UsageMeter, WriteBatch, error::WriteError,
+};
 
 /// A batch accepts no more writes once its operations and their rows have this many bytes.
 const MAX_BATCH_BYTES: usize = 16 * 1024 * 1024;
@@ -81,7 +83,7 @@ impl<'w> BatchWriter<'_, 'w> {
     /// Returns false if the disk is so full that only stored data can be deleted.
     #[must_use]
     pub const fn has_space(&self) -> bool {
-        self.write_batch.has_space
+        self.write_batch.has_space()
     }
 
     /// Returns the usage of a prefix, including the changes of this batch.
@@ -155,61 +157,38 @@ impl<'w> BatchWriter<'_, 'w> {
 
     /// Makes one write, like [`Store::write`](crate::Store::write). It is durable when the whole
     /// batch is answered.
-    pub fn write<T, E>(
+    pub fn write<M: Into<Mutation>, T, E>(
         &mut self,
         id: &EntityId,
-        edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
+        edit: impl FnOnce(Edit<'_>) -> Result<(M, T), E>,
     ) -> Result<T, WriteError<E>> {
-        self.write_under(None, id, edit)
+        let write = self.begin(id)?;
+        let decided = catch_panic(|| edit(write.edit(self.rows())))?;
+        let (cells, value) = decided.map_err(WriteError::Rejected)?;
+        self.finish(write, cells.into())?;
+        Ok(value)
     }
 
-    /// Like [`Self::write`], under a fence: see [`WriteBatch::write_under`].
-    pub fn write_under<T, E>(
-        &mut self,
-        fence: Option<&Fence>,
-        id: &EntityId,
-        edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
-    ) -> Result<T, WriteError<E>> {
-        let mut edit = Some(edit);
-        let mut output = None;
-        self.write_cells(fence, id, &mut |context| match edit.take()?(context) {
-            Ok((cells, value)) => {
-                output = Some(Ok(value));
-                Some(cells)
-            }
-            Err(error) => {
-                output = Some(Err(WriteError::Rejected(error)));
-                None
-            }
-        })?;
-        output.expect("the edit has run unless there was an error")
-    }
-
-    /// Writes the cells that `edit` returns, if any. It is not generic, so that other crates do not
-    /// compile the kernel again.
-    fn write_cells(
-        &mut self,
-        fence: Option<&Fence>,
-        id: &EntityId,
-        edit: &mut dyn FnMut(Edit<'_>) -> Option<Vec<FieldCell>>,
-    ) -> Result<(), StoreError> {
-        // A panic in `edit` cannot damage the write batch, which changes only with the cells that
-        // `edit` returns.
-        let decide = |context: Edit<'_>| {
-            let cells = catch_unwind(AssertUnwindSafe(|| edit(context)));
-            cells
-                .map(Option::unwrap_or_default)
-                .map_err(|_panic| StoreError::Panicked)
-        };
+    /// Begins a write to `id`. No other write may happen before [`Self::finish`].
+    pub fn begin<'i>(&mut self, id: &'i EntityId) -> Result<LocalWrite<'i>, StoreError> {
         let replica = self.incarnation.begin();
-        let written = self
-            .write_batch
-            .write_under(fence, id, replica, self.now, decide);
-        if let Some(dot) = written?? {
-            self.spans.wrote(id.partition(), dot);
+        self.write_batch.begin_write(id, replica, self.now)
+    }
+
+    /// Adds `write` to the batch, unless it has no cells.
+    pub fn finish(&mut self, write: LocalWrite<'_>, mutation: Mutation) -> Result<(), StoreError> {
+        let partition = write.id().partition();
+        if let Some(dot) = self.write_batch.finish_write(write, mutation)? {
+            self.spans.wrote(partition, dot);
         }
         Ok(())
     }
+}
+
+/// Runs the code that makes the cells of a write. Its panic fails only that write: the batch is
+/// intact, because it changes only in [`BatchWriter::finish`].
+pub fn catch_panic<T>(decide: impl FnOnce() -> T) -> Result<T, StoreError> {
+    catch_unwind(AssertUnwindSafe(decide)).map_err(|_panic| StoreError::Panicked)
 }
 
 /// A batch in the writer's queue.
@@ -256,8 +235,7 @@ where
             now,
             spans: &self.spans,
         };
-        let output = catch_unwind(AssertUnwindSafe(|| build(&mut writer)));
-        self.result = output.map_err(|_panic| StoreError::Panicked);
+        self.result = catch_panic(|| build(&mut writer));
     }
 
     fn is_local(&self) -> bool {

@@ -24,13 +24,17 @@ use crate::{
         data::Data,
         flusher::{Flusher, FlusherExit},
         opener::{Files, ReplayedState, WAL, close_damaged},
-        reserve::has_free_pages,
+        space::Space,
     },
     kernel::ONLY_DELETIONS,
 };
 
 /// The shortest time between two attempts to reopen failed files, even if the options say less.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
+
+/// The reason for a refusal while the flush waits for a reader.
+const LONG_READ: &str =
+    "the disk is nearly full, so writes are refused until a long read such as a backup has ended";
 
 /// After a rebuild, older snapshots can read the replaced file for this long.
 const REPLACED_FILE_LIFETIME: Duration = Duration::from_secs(10);
@@ -41,6 +45,9 @@ impl Writer {
         Arc::clone(&self.publication).disk.time(|| {
             self.prepare_storage()?;
             self.refresh_space();
+            if self.publication.is_stuck() {
+                return Err(Fault::from(&StoreError::NoSpace(LONG_READ.to_owned())));
+            }
             Ok(())
         })
     }
@@ -64,24 +71,21 @@ impl Writer {
 
     /// Finds out whether the disk has space for new data, and reports a change.
     fn refresh_space(&mut self) -> bool {
-        let had_space = self.has_space;
-        let pending = self.publication.pending_bytes();
-        let can_grow = self.opener.has_space(pending);
-        self.publication.set_has_space(can_grow);
-        self.has_space = can_grow
-            || self.publication.used_bytes().is_some_and(|used| {
-                has_free_pages(&self.opener.options.directory, used, pending).unwrap_or(false)
-            });
-        if self.has_space && !had_space {
+        let was_ample = self.space.is_ample();
+        let (backlog, view) = self.publication.backlog();
+        self.space = self.opener.measure_space(&view, backlog, self.space);
+        self.publication.set_space(self.space);
+        let is_ample = self.space.is_ample();
+        if is_ample && !was_ample {
             tracing::info!("the disk has space again");
             self.publication.set_write_fault(None);
-        } else if had_space && !self.has_space {
+        } else if was_ample && !is_ample {
             tracing::error!("the disk is nearly full: {ONLY_DELETIONS}");
             let fault = StoreError::NoSpace(ONLY_DELETIONS.to_owned());
             self.publication.set_write_fault(Some(Fault::from(&fault)));
             self.retry_later();
         }
-        self.has_space
+        is_ample
     }
 
     /// Tests the disk without a write of a client: writes and syncs the metadata of the log.
@@ -122,7 +126,7 @@ impl Writer {
                 self.handle_fault(fault.unwrap_or_else(|| Fault::new("a read failed")));
             }
             Storage::Failed { tried_at, .. } if self.is_due(*tried_at) => self.reopen(),
-            Storage::Open(_) if !self.has_space => {
+            Storage::Open(_) if !self.space.is_ample() => {
                 if !self.refresh_space() {
                     self.retry_later();
                 }
@@ -148,12 +152,9 @@ impl Writer {
         self.publication.set_replica(None);
     }
 
-    /// Closes the failed files and reopens them: at once, unless that would only fail again.
+    /// Closes the failed files and reopens them: at once, unless it has just done that.
     pub(super) fn handle_fault(&mut self, fault: Fault) {
         let is_due = self.reopened_at.is_none_or(|time| self.is_due(time));
-        // On a full disk, `has_space` gives up the reserve file. That may free enough space.
-        let reserve_helps = || !self.opener.has_space(0) && self.opener.check_space().is_ok();
-        let reopens_now = is_due && (!fault.is_no_space() || reserve_helps());
         let failed = Storage::Failed {
             fault: fault.clone(),
             data: None,
@@ -182,7 +183,7 @@ impl Writer {
         };
         tracing::error!(%fault, "the storage failed");
         self.publication.disk.record(fault.condition());
-        if reopens_now {
+        if is_due {
             if let Storage::Failed { data, .. } = &mut self.storage {
                 *data = open_data;
             }
@@ -231,6 +232,7 @@ impl Writer {
         let open_data = data.take();
         let last_fault = fault.clone();
         let checked = if last_fault.is_no_space() {
+            self.opener.release_reserve_if_full();
             self.opener.check_space()
         } else {
             Ok(())
@@ -248,7 +250,7 @@ impl Writer {
             Ok(storage) => {
                 self.storage = Storage::Open(storage);
                 self.publication.set_write_fault(None);
-                self.has_space = true;
+                self.space = Space::UNLIMITED;
                 self.reopened_at = Some(Instant::now());
                 self.publication.stats().reopens += 1;
                 tracing::info!("the storage is open again");
@@ -283,7 +285,8 @@ impl Writer {
         open_data: Option<Data>,
     ) -> Result<OpenStorage, (StoreError, Option<Data>)> {
         let mut files = self.opener.reopen(open_data)?;
-        let replayed = match self.opener.replay(&mut files) {
+        let on_flush = |view| self.publication.replace_view(view);
+        let replayed = match self.opener.replay_with(&mut files, on_flush) {
             Ok(replayed) => replayed,
             Err(error) => return Err((error, Some(files.data))),
         };

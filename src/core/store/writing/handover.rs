@@ -24,8 +24,8 @@ pub struct StoreFingerprint {
     chain: u128,
     /// Tools such as `salvage` change the data without a commit.
     root: Root,
-    /// The sum of the stamps of all partitions. Peers rely on them within an incarnation.
-    stamps: u64,
+    /// The sum of the change counts of all partitions. Peers rely on them within an incarnation.
+    change_counts: u64,
 }
 
 impl StoreFingerprint {
@@ -37,7 +37,9 @@ impl StoreFingerprint {
             store_id,
             chain: mark.chain,
             root: snapshot.state().root(),
-            stamps: partitions.map(|(_, partition)| partition.steps).sum(),
+            change_counts: partitions
+                .map(|(_, partition)| partition.change_count)
+                .sum(),
         }
     }
 }

@@ -6,7 +6,7 @@
 //! old version of it. No other code gives a view to readers.
 
 use std::{
-    sync::{Arc, Condvar, Mutex, MutexGuard},
+    sync::{Arc, Condvar, Mutex, MutexGuard, Weak},
     time::{Duration, Instant},
 };
 
@@ -23,6 +23,7 @@ use crate::{
     files::{
         data::{Mark, view::DataView},
         memtable::Memtable,
+        space::{Backlog, Space},
     },
     maintenance::disk_health::DiskHealth,
     options::BatchLimits,
@@ -40,6 +41,9 @@ pub(crate) struct LiveData {
     active: Arc<Memtable>,
     frozen: Option<Arc<FrozenMemtable>>,
     view: Arc<DataView>,
+    /// The earlier views that readers may still have, the oldest first. Each has the size of the
+    /// flushes since then, whose old pages it keeps in use.
+    old_views: Vec<(Weak<DataView>, u64)>,
 
     /// The state that includes everything.
     state: State,
@@ -54,7 +58,7 @@ pub(crate) struct LiveData {
     frozen_at: Instant,
     pacer: Pacer,
     /// If the disk is nearly full, even a small batch is written while it still fits.
-    has_space: bool,
+    space: Space,
     task: Task,
     /// Set by the flusher if it failed.
     flusher_failed: Option<Fault>,
@@ -96,6 +100,7 @@ impl LiveData {
             active,
             frozen: None,
             view,
+            old_views: Vec::new(),
 
             state,
             applied,
@@ -104,7 +109,7 @@ impl LiveData {
             committed_at: Instant::now(),
             frozen_at: Instant::now(),
             pacer: Pacer::default(),
-            has_space: true,
+            space: Space::UNLIMITED,
             task: Task::Work,
             flusher_failed: None,
         }
@@ -130,14 +135,37 @@ impl LiveData {
 
     /// Returns true if the active memtable takes no further commit.
     fn is_full(&self, limits: &BatchLimits) -> bool {
-        self.active.is_full(limits)
-            || (!self.has_space && self.active.is_full(&limits.on_a_full_disk()))
+        self.active.is_full(limits) || self.active.needs_all_of(self.space)
     }
 
     /// Returns true if these commits are large enough to be written when no commits come.
     fn has_idle_batch(&self, limits: &BatchLimits) -> bool {
         let bytes = self.active.idle_bytes() as u64 + self.unapplied_commits() * COMMIT_BYTES;
-        self.has_unapplied() && (bytes >= limits.idle_apply_bytes as u64 || !self.has_space)
+        self.has_unapplied() && (bytes >= limits.idle_apply_bytes as u64 || !self.space.is_ample())
+    }
+
+    /// Records that a flush of `flush_bytes` replaces the current view.
+    fn retire_view(&mut self, flush_bytes: u64) {
+        self.old_views.retain(|(view, _)| view.strong_count() > 0);
+        self.old_views.push((Arc::downgrade(&self.view), 0));
+        for (_, pinned_bytes) in &mut self.old_views {
+            *pinned_bytes += flush_bytes;
+        }
+    }
+
+    /// Returns true if the next flush must wait for the readers of an earlier view.
+    fn waits_for_readers(&self) -> bool {
+        self.old_views.iter().any(|(view, pinned_bytes)| {
+            *pinned_bytes >= self.space.max_pinned_bytes && view.strong_count() > 0
+        })
+    }
+
+    /// Returns true if readers have delayed the flush of a full memtable for too long.
+    fn is_stuck(&self, limits: &BatchLimits) -> bool {
+        self.frozen.is_none()
+            && self.is_full(limits)
+            && self.waits_for_readers()
+            && self.committed_at.elapsed() >= MAX_READER_WAIT
     }
 
     /// Returns a snapshot of the current data.
@@ -220,23 +248,22 @@ impl Publication {
         (live.mark, live.applied)
     }
 
-    /// Returns the size of the rows that are not in `data.redb` yet.
-    pub(crate) fn pending_bytes(&self) -> u64 {
+    /// Returns the rows that are not in `data.redb` yet, and the view of that file.
+    pub(crate) fn backlog(&self) -> (Backlog, Arc<DataView>) {
         let live = self.live();
-        let frozen = live.frozen.as_ref();
-        let frozen = frozen.map_or(0, |frozen| frozen.rows.bytes());
-        (live.active.bytes() + frozen) as u64
+        let mut backlog = live.active.backlog();
+        if let Some(frozen) = &live.frozen {
+            backlog.rows += frozen.rows.len();
+            backlog.bytes += frozen.rows.bytes();
+        }
+        (backlog, live.view.clone())
     }
 
-    /// Returns the bytes of `data.redb` that are in use; `None` if the file has failed.
-    pub(crate) fn used_bytes(&self) -> Option<u64> {
-        self.live().view.used_bytes().ok()
-    }
-
-    /// Tells the flusher whether the disk has space for the files to grow.
-    pub(crate) fn set_has_space(&self, has_space: bool) {
-        self.live().has_space = has_space;
-        if !has_space {
+    /// Tells the flusher how much space the disk has.
+    pub(crate) fn set_space(&self, space: Space) {
+        let mut live = self.live();
+        live.space = space;
+        if !space.is_ample() || live.is_full(&self.limits) {
             self.work.notify_one();
         }
     }
@@ -266,11 +293,24 @@ impl Publication {
         if !pause.is_zero() {
             live = self.space.wait_timeout(live, pause).expect(NOT_POISONED).0;
         }
-        while live.is_full(&self.limits) && live.flusher_failed.is_none() {
+        while live.is_full(&self.limits)
+            && live.flusher_failed.is_none()
+            && !live.is_stuck(&self.limits)
+        {
             self.work.notify_one();
-            live = self.space.wait(live).expect(NOT_POISONED);
+            live = self
+                .space
+                .wait_timeout(live, MAX_READER_WAIT)
+                .expect(NOT_POISONED)
+                .0;
         }
         live.flusher_failed.clone().map_or(Ok(()), Err)
+    }
+
+    /// Returns true if the memtable is full, and a long read keeps the disk from having space for
+    /// its flush. Writes must then be refused, because the reader may be waiting for one of them.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.live().is_stuck(&self.limits)
     }
 
     /// Returns true if [`Self::wait_for_space`] would wait or fail now.
@@ -328,6 +368,14 @@ impl Publication {
                         || (has_batch && idle >= self.limits.idle_apply_after)
                 }
             };
+            if due && live.task == Task::Work && live.waits_for_readers() {
+                live = self
+                    .work
+                    .wait_timeout(live, READER_POLL_PERIOD)
+                    .expect(NOT_POISONED)
+                    .0;
+                continue;
+            }
             if due {
                 let frozen = Arc::new(FrozenMemtable {
                     rows: core::mem::take(&mut live.active),
@@ -362,6 +410,7 @@ impl Publication {
             self.stats().applied_batches += 1;
             self.stats().applied_rows += frozen.rows.len() as u64;
             live.applied = frozen.mark.number;
+            live.retire_view(frozen.rows.backlog().flush_bytes());
             let duration = live.frozen_at.elapsed();
             live.pacer.record_flush(duration);
             self.space.notify_one();
@@ -478,6 +527,10 @@ impl Publication {
 const COMMIT_BYTES: u64 = 128;
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";
+
+/// On a nearly full disk, writes wait this long for a reader that delays a flush.
+const MAX_READER_WAIT: Duration = Duration::from_secs(2);
+const READER_POLL_PERIOD: Duration = Duration::from_millis(5);
 
 /// The shortest wait of the flusher, so that it cannot spin.
 const MIN_WAIT: Duration = Duration::from_millis(1);

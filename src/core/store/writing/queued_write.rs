@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Timestamp};
-use grapevine_model::{Claim, LeafId, Op, PartitionSet, Transition, UnbindRules};
+use grapevine_model::{Claim, LeafId, Mutation, Op, PartitionSet, Transition, UnbindRules};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -232,8 +232,8 @@ fn preserve_unbound_values(
         let dot = Dot::new(replica, seq.ok_or(StoreError::Exhausted)?);
         let now = state.clock().max(Timestamp::from_unix_ms(now_ms));
         if let Some((fence, cells)) = UnbindRules(rules).preserve(&stored, incoming, dot, now) {
-            write_batch.write_under(Some(&fence), &incoming.id, replica, now_ms, |_| {
-                Ok::<_, StoreError>(cells)
+            write_batch.write(&incoming.id, replica, now_ms, |_| {
+                Ok::<_, StoreError>(Mutation::from(cells).under(Some(fence)))
             })??;
         }
     }

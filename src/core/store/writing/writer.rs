@@ -31,6 +31,7 @@ use crate::{
         data::{Data, Mark},
         flusher::Flusher,
         opener::Opener,
+        space::Space,
         wal::Wal,
     },
     maintenance::{confirmed_clock::ConfirmedClock, watched_clock::WatchedClock},
@@ -61,8 +62,8 @@ pub(crate) struct Writer {
     pub(crate) store_id: Uuid,
     /// The store id with which the files were created.
     pub(crate) files_id: Uuid,
-    /// Whether the disk had space for new data when it was last checked.
-    pub(crate) has_space: bool,
+    /// The space of the disk when it was last measured.
+    pub(crate) space: Space,
     /// The time when the files were last reopened.
     pub(crate) reopened_at: Option<Instant>,
     /// Gets the incarnation when the store closes, if it can continue.
@@ -134,7 +135,7 @@ impl Writer {
         if let Some(confirmed) = self.confirmed_clock.age_limit() {
             batch.limit_history_time(confirmed);
         }
-        batch.has_space = self.has_space;
+        batch.space = self.space.level;
         batch.usage = (!lock(&self.publication.meters).is_empty()).then(UsageChanges::default);
 
         let decided = self.fill_batch(&mut batch, iter::once(first).chain(queue));
@@ -165,7 +166,9 @@ impl Writer {
             write.decide(batch, &mut self.incarnation, now_ms);
             decided.is_local.resize(batch.op_count(), write.is_local());
             decided.writes.push(write);
-            if batch.bytes() >= MAX_COMMIT_BYTES {
+            // A flush cannot split a commit, so a commit must be small if the disk is nearly full.
+            let needs_flush = batch.backlog().flush_bytes() >= self.space.max_flush_bytes / 2;
+            if batch.bytes() >= MAX_COMMIT_BYTES || needs_flush {
                 break;
             }
         }

@@ -90,10 +90,15 @@ impl ApplyQueue {
         let (partition, purpose) = self.open.remove(&ticket)?;
         // Only pulls, rejoins and repairs can be paused, because this node requests their cells.
         if purpose.adds_older_cells() {
-            self.pauses
-                .record_failure(partition, now.monotonic_ms, view.has_space());
+            self.pause(partition, now, view);
         }
         Some((partition, purpose))
+    }
+
+    /// Delays the next transfer of a partition after a failure.
+    pub(crate) fn pause(&mut self, partition: PartitionId, now: Now, view: &dyn View) {
+        self.pauses
+            .record_failure(partition, now.monotonic_ms, view.has_space());
     }
 
     /// Retains the record of the next operation, to forward it once it is stored.

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     Barrier, BarrierStatus, BundleDigests, BundleRepairs, Divergence, EngineConfig, GcProgress,
-    Now, PeerStatus, View,
+    LastContact, Now, PeerStatus, View,
     apply_queue::ApplyQueue,
     cluster_state::ClusterState,
     gc::cycle::Gc,
@@ -55,8 +55,34 @@ impl Engine {
     /// replica id.
     #[must_use]
     pub fn peers(&self, view: &dyn View, now: Now) -> Vec<PeerStatus> {
-        let mut statuses = peer_status::list(&self.cluster, view, now);
+        self.statuses(view, now, |_| true)
+    }
+
+    /// Like [`Self::peers`], without the nodes that are away. A fleet can have thousands of them.
+    #[must_use]
+    pub fn reachable_peers(&self, view: &dyn View, now: Now) -> Vec<PeerStatus> {
+        let topology = self.cluster.reports.topology();
+        self.statuses(view, now, |replica| {
+            self.cluster.peers.is_up(replica) || topology.is_reachable(replica)
+        })
+    }
+
+    /// Returns the last contact with each of the [`Self::peers`], which is much cheaper.
+    #[must_use]
+    pub fn last_contacts(&self, view: &dyn View, now: Now) -> BTreeMap<ReplicaId, LastContact> {
+        peer_status::last_contacts(&self.cluster, view, now)
+    }
+
+    fn statuses(
+        &self,
+        view: &dyn View,
+        now: Now,
+        is_selected: impl Fn(ReplicaId) -> bool,
+    ) -> Vec<PeerStatus> {
+        let mut statuses = peer_status::list(&self.cluster, view, now, is_selected);
+        let failed = self.transfers.rejoins.failed_peer(self.queue.pauses());
         for status in &mut statuses {
+            status.is_stalled |= status.up && failed == Some(status.replica);
             let peer = self.cluster.peers.connected(status.replica);
             status.pending_bulk = peer.map_or(0, |peer| self.transfers.bulk_pulls(peer));
         }

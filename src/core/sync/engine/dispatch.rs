@@ -144,7 +144,7 @@ impl Engine {
         let cluster = &mut self.cluster;
         cluster
             .peers
-            .connect(info, cluster.config.metered, step.now);
+            .connect(info, cluster.config.is_leaf, step.now);
         if cluster.config.rules.replaces_reports {
             cluster.reports.mark_outdated(peer);
         }
@@ -211,7 +211,7 @@ impl Engine {
             Purpose::Page(pull) => pulls.on_page_applied(step, cluster, rejoins, pull),
             Purpose::Claim(pull) => pulls.complete(step, cluster, rejoins, pull, has_gained),
             Purpose::StatePage(rejoin) => {
-                if rejoins.on_page_applied(rejoin) {
+                if rejoins.on_page_applied(rejoin, outcome) {
                     transfers.advance_rejoin(step, cluster);
                 }
             }
@@ -227,7 +227,7 @@ impl Engine {
                 match (outcome, step.queue.take_forwarded(ticket)) {
                     (Outcome::Applied, Some(record)) => push::forward(step, cluster, peer, record),
                     (Outcome::Gap, _) => cluster.peers.schedule_gap(peer, partition),
-                    (Outcome::Applied | Outcome::Covered, _) => {}
+                    (Outcome::Applied | Outcome::Covered | Outcome::Partial, _) => {}
                 }
             }
             Purpose::EarlyPush(peer) => push::end_push(cluster, peer),
@@ -257,7 +257,7 @@ impl Engine {
                 self.moves.end_transition(cluster, partition);
                 cluster.shards.delay_moves(step);
             }
-            Purpose::StatePage(id) | Purpose::Rejoin(id) => rejoins.fail(step.now, id),
+            Purpose::StatePage(id) | Purpose::Rejoin(id) => rejoins.fail(id),
             Purpose::Repair(repair) => repairs.end(step, cluster, rejoins, repair),
             Purpose::Push(peer) | Purpose::EarlyPush(peer) => push::end_push(cluster, peer),
         }

@@ -64,6 +64,11 @@ impl TransferPauses {
         self.partitions.remove(&partition);
     }
 
+    /// Returns true if the last transfer of the partition has failed.
+    pub(crate) fn has_failed(&self, partition: PartitionId) -> bool {
+        self.partitions.contains_key(&partition)
+    }
+
     pub(crate) const fn waits_for_space(&self) -> bool {
         self.waits_for_space
     }

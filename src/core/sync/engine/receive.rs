@@ -35,6 +35,7 @@ impl Engine {
         self.transfers.start(step, &mut self.cluster);
     }
 
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each message")]
     fn dispatch(
         &mut self,
         step: &mut Step<'_>,
@@ -47,7 +48,9 @@ impl Engine {
         let rejoins = &mut transfers.rejoins;
         let repairs = &mut transfers.repairs;
         match message {
-            Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
+            Message::Hello(_) | Message::CallHello(..) | Message::ScopeHello(..) => {
+                return Err(Violation::Hello);
+            }
             Message::Gossip { .. }
             | Message::Call { .. }
             | Message::Condition(_)
@@ -168,7 +171,7 @@ impl Engine {
         stable: Option<StableCut>,
     ) -> Result<(), Violation> {
         let is_valid = report.is_valid() && stable.as_ref().is_none_or(StableCut::is_valid);
-        let is_for_us = self.cluster.config.metered && report.kind == ReportKind::ForLeaf;
+        let is_for_us = self.cluster.config.is_leaf && report.kind == ReportKind::ForLeaf;
         if !is_valid || !is_for_us || report.origin != sender {
             return Err(Violation::Report);
         }
@@ -212,7 +215,7 @@ impl Engine {
     pub(super) fn import_reports(&mut self, step: &mut Step<'_>, reports: Vec<Report>) {
         for report in reports.into_iter().filter(Report::is_valid) {
             // A leaf keeps the report that its hub has made for it.
-            if !(self.cluster.config.metered && self.cluster.peers.is_up(report.origin)) {
+            if !(self.cluster.config.is_leaf && self.cluster.peers.is_up(report.origin)) {
                 self.store_report(step, None, report);
             }
         }

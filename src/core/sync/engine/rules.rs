@@ -1,7 +1,6 @@
 //! The rules that keep garbage collection, rejoins and moves of partitions safe. Each has a name.
 //!
-//! `docs/reference/glossary.md` explains their words, and `docs/design/invariants.md` has their
-//! numbers.
+//! `docs/design/terms.md` explains their words, and `docs/design/invariants.md` has their numbers.
 
 macro_rules! rules {
     ($visibility:vis) => {

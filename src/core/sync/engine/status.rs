@@ -6,6 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Backlog;
 
+/// The newest signs that a node still runs, although it has no connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastContact {
+    /// The time of its newest report by its own clock, in milliseconds since 1970.
+    pub reported_unix_ms: Option<u64>,
+    /// See [`PeerStatus::bundle`].
+    pub bundle: Option<BundleLiveness>,
+}
+
 /// The state of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
@@ -30,7 +39,7 @@ pub struct PeerStatus {
     /// shrink.
     pub remaining_ms: Option<u64>,
     /// True if it is reachable, and its backlog has not shrunk for
-    /// [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
+    /// [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS), or if a rejoin from it has failed.
     pub is_stalled: bool,
     /// True if it is reachable, and has damaged entities of which none of its peers has a copy.
     pub lacks_copy: bool,
@@ -44,8 +53,6 @@ pub struct PeerStatus {
     /// The time since it was last reachable, in milliseconds; `None` if it never was since the
     /// start of this node.
     pub last_heard_ms: Option<u64>,
-    /// About when it made its newest report (milliseconds since 1970-01-01T00:00:00Z).
-    pub reported_unix_ms: Option<u64>,
     /// Its state in the newest bundle, unless it has been reachable since that was made.
     pub bundle: Option<BundleLiveness>,
 }

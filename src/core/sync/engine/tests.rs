@@ -163,7 +163,7 @@ fn info(replica: ReplicaId) -> PeerInfo {
         store: uuid::Uuid::nil(),
         http: String::new(),
         peer: String::new(),
-        metered: false,
+        is_leaf: false,
         is_time_source: false,
         ephemeral: false,
         unix_ms: UNIX_MS,
@@ -304,7 +304,7 @@ fn delta(
     page: u32,
     entities: Vec<EntityCells>,
     reported: &[(ReplicaId, u64)],
-    stamp: u64,
+    change_count: u64,
     next: Option<Cursor>,
 ) -> Message {
     Message::Delta {
@@ -313,7 +313,7 @@ fn delta(
         delta: CompactDelta {
             entities,
             vector: CompactVector::whole(&vector(reported)),
-            stamp,
+            change_count,
             next,
             frontier: next.is_none().then(|| compact_frontier(&[])),
         },

@@ -27,7 +27,7 @@ pub struct EngineConfig {
     /// The serial of the last report before a restart that has kept the incarnation; otherwise 0.
     pub last_report_serial: u64,
     /// True if this node is a leaf. The bytes on its link cost money.
-    pub metered: bool,
+    pub is_leaf: bool,
     /// Set if this node is a leaf with a key.
     pub leaf: Option<LeafId>,
     /// True if that leaf has a scope.
@@ -79,7 +79,7 @@ impl Default for EngineConfig {
         Self {
             store: Uuid::nil(),
             last_report_serial: 0,
-            metered: false,
+            is_leaf: false,
             leaf: None,
             is_scoped: false,
             report_period_ms: 1_000,

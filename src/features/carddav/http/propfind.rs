@@ -40,7 +40,7 @@ pub(super) async fn propfind(resource: &Resource, request: &Request<'_>) -> DavR
         Resource::Server | Resource::Root | Resource::Principal => (&[resource], None),
         Resource::Card(name) => {
             // A missing card is an error here, and not a part of the response.
-            client.card(name, selection.version).await?;
+            client.require_card(name).await?;
             (&[], Some(CardsRequest::ByName(vec![name.clone()])))
         }
     };

@@ -29,7 +29,7 @@ pub(super) async fn report(resource: &Resource, request: &Request<'_>) -> DavRes
     let scope = match resource {
         Resource::Book => CardsRequest::All,
         Resource::Card(name) => {
-            client.card(name, selection.version).await?;
+            client.require_card(name).await?;
             CardsRequest::ByName(vec![name.clone()])
         }
         Resource::Server | Resource::Root | Resource::Principal => {

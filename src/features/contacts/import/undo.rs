@@ -11,6 +11,7 @@ use crate::{
     ContactCommand, ContactReply, Contacts,
     commands::contact_id,
     search::{has_import, imported_contacts, list_imports},
+    service::begin_book_read,
 };
 
 /// The maximum number of contacts that the report of an undo lists.
@@ -28,15 +29,15 @@ impl Contacts {
     ) -> Result<Page, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.reads.read(caller, session).await?;
-        caller
-            .long_read(move || {
-                let after = request.after.as_deref();
-                let (imports, next) = list_imports(&reader.view, after, request.limit)?;
-                let items: Result<_, _> = imports.iter().map(serde_json::to_vec).collect();
-                let items = items.map_err(ServiceError::internal)?;
-                Ok(Page { items, next })
-            })
-            .await
+        let audited = begin_book_read(caller, "imports");
+        let page = caller.long_read(move || {
+            let after = request.after.as_deref();
+            let (imports, next) = list_imports(&reader.view, after, request.limit)?;
+            let items: Result<_, _> = imports.iter().map(serde_json::to_vec).collect();
+            let items = items.map_err(ServiceError::internal)?;
+            Ok(Page { items, next })
+        });
+        audited.record_page(page.await)
     }
 
     /// Moves the contacts that an import created to the trash, unless somebody has changed them.

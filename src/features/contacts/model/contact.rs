@@ -17,7 +17,7 @@ use grapevine_model::{EntityVersion, rfc3339};
 
 use crate::{
     editing::{
-        conflicts::{hidden_values, lost_values},
+        conflicts::{distinct, hidden_values, lost_values},
         draft::ContactDraft,
     },
     fields::{
@@ -65,7 +65,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
         created_at: created_at.unwrap_or_else(|| updated_at.clone()),
         updated_at,
         revived: entity.is_revived(),
-        conflicts: conflicts.len(),
+        conflicts: distinct(&conflicts).count(),
         vcard: raw.into_iter().map(|(_, raw)| raw.property).collect(),
         version: EntityVersion::from_entity(entity)
             .with_hidden(hidden_values(&conflicts))

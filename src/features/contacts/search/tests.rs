@@ -308,6 +308,7 @@ proptest! {
     }
 
     #[test]
+    #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
     fn writes_between_pages_do_not_move_other_contacts(
         steps in people(), meanwhile in people(), text in query(), limit in 1..4_usize
     ) {
@@ -413,6 +414,7 @@ fn search_reads_only_the_contacts_that_have_the_rarest_word() {
 
 /// The work of a page is limited even if it finds nothing, and the next page continues.
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_page_that_finds_nothing_still_has_a_limit() {
     let mut book = Book::default();
     for number in 0..6_000 {

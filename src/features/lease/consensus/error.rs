@@ -30,7 +30,7 @@ pub enum LeaseError {
     /// Another ensemble has not migrated its leases yet.
     #[error(
         "leases are paused until the former voters {0} have handed over theirs; start them, or if \
-         they are lost, remove them with `grapevine cluster forget` and set the voters with --anew"
+         they are lost, forget them with `grapevine cluster forget` and set the voters with --anew"
     )]
     Paused(String),
     /// No token is left above the fence of the lease.

@@ -47,7 +47,7 @@ impl Leasing {
     /// Records the token floor at the start and after each change. `voters set` records it too, but
     /// that command can be interrupted.
     async fn watch_floor(&self) {
-        if self.0.peers.is_metered() {
+        if self.0.peers.is_leaf() {
             // A leaf gets the floors with the data of its hub.
             return;
         }
@@ -64,8 +64,8 @@ impl Leasing {
     /// Tells each connected member the ensembles, once after each change. So all nodes come to know
     /// the same ensembles, also those that were away or belonged to another cluster.
     async fn announce(&self) {
-        if self.0.peers.is_metered() {
-            // A metered node learns the ensembles when it uses a lease.
+        if self.0.peers.is_leaf() {
+            // A leaf learns the ensembles when it uses a lease.
             return;
         }
         let mut notified: BTreeMap<ReplicaId, Ensembles> = BTreeMap::new();

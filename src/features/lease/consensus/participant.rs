@@ -334,8 +334,8 @@ impl Participant {
         Box::pin(async move {
             if let (Storage::Open(file), Some(seat)) = (storage, self.record().state.active_seat())
             && self.voter.load().is_none()
-            // A voter that has become metered counts as down.
-            && !self.context.peers.is_metered()
+            // A voter that has become a leaf counts as down.
+            && !self.context.peers.is_leaf()
             {
                 let file = file.clone();
                 let context = self.context.clone();

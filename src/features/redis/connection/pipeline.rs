@@ -7,7 +7,7 @@ use grapevine_model::EntityId;
 use grapevine_service::{Caller, Reply as ServiceReply, ServiceError, Write, WriteTracker};
 
 use crate::{
-    keyspace::{KeyOperation, KeyReply, KeysCommand, KeysReply},
+    keyspace::{KeyOperation, KeyReply, KeysCommand, KeysReply, ReadAudit},
     protocol::reply::{RedisError, Reply},
     service::RedisService,
 };
@@ -223,10 +223,14 @@ impl Pipeline {
         service: &RedisService,
         caller: &Caller,
     ) -> Result<Results, RedisError> {
+        let audit = ReadAudit::begin(caller, &self.writes);
         let reading = service
             .reads
             .run_reads(caller, &mut self.writes, MAX_READ_BYTES);
         let (results, bytes) = reading.await?;
+        if let Some(audit) = audit {
+            audit.end(caller, &results);
+        }
         self.has_read_much = bytes >= MAX_READ_BYTES || !self.writes.is_empty();
         Ok(results)
     }

@@ -1,6 +1,6 @@
 // The frame of the page: the parts to choose from, the state of the connection, and the chosen part.
 import { ConflictCount } from "./counts.js";
-import { changes, copy, DATA, EDIT_WAIT_MS, isUnreachable, mayOpen, readStatus, signedOut } from "./data.js";
+import { changes, copy, DATA, EDIT_WAIT_MS, isUnreachable, keepsCopy, mayOpen, readStatus, signedOut } from "./data.js";
 import { lazy } from "./lazy.js";
 import { t } from "./texts.js";
 import { describe, Failure, go, html, Icon, link, notify, Overlay, useCopyState, useData, useLatest, useRoute } from "./ui.js";
@@ -79,7 +79,7 @@ function Frame() {
       </div>
     </nav>
     <main id="content" tabindex="-1">
-      ${!copy && html`<${Failure} error=${t.errors.storage} />`}
+      ${keepsCopy && !copy && html`<${Failure} error=${t.errors.storage} />`}
       <${View} key=${name} route=${rest} status=${status} />
     </main>
     ${name !== "transfer" && html`<${DropTarget} />`}

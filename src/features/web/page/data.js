@@ -1,4 +1,6 @@
 // The data of the page: from a node if one responds, otherwise from the copy in this browser.
+//
+// An admin's token opens all data. So the page stores neither that token nor a copy, unless the person chooses a copy.
 import { ALL_RIGHTS, assignDatabase } from "../../../../clients/javascript/src/copy/app/accounts.js";
 import { openDatabase } from "../../../../clients/javascript/src/copy/database.js";
 import { applyEdits } from "../../../../clients/javascript/src/copy/edits.js";
@@ -29,10 +31,15 @@ const sorter = new Intl.Collator(language);
 export const PATH = location.pathname.replace(/\/+$/, "");
 export const NODE_URL = location.origin + PATH;
 /** Clusters under different paths of one origin must not share a token or a copy. @param {string} name */
-const scoped = (name) => name + PATH;
+export const scoped = (name) => name + PATH;
+
+export const storedToken = () => localStorage.getItem(scoped("token")) ?? "";
 
 /** The public part of an access token; empty without one. @param {string | null} token */
 const tokenId = (token) => token?.split(".")[1] ?? "";
+
+/** True if the person has ticked "Keep a copy on this device" for this token. @param {string} token */
+export const isCopyChosen = (token) => localStorage.getItem(scoped("keepCopy")) === tokenId(token);
 
 /**
  * Other nodes take over if the node of this page fails, also when the page opens without it.
@@ -42,19 +49,28 @@ const failover = JSON.parse(localStorage.getItem(scoped("failover")) ?? "{}");
 
 export const grapevine = new Grapevine({
   nodes: NODE_URL,
-  failoverUrls: failover.tokenId === tokenId(localStorage.getItem(scoped("token"))) ? failover.urls : [],
-  token: localStorage.getItem(scoped("token")) ?? "",
+  failoverUrls: failover.tokenId === tokenId(storedToken()) ? failover.urls : [],
+  token: storedToken(),
   rounds: 1,
   timeoutMs: 5_000,
   onUnauthorized,
 });
 
-/** The copy for work without a network. Undefined if the browser keeps no data. @type {SyncedStore | undefined} */
+/** The copy for work without a network. Undefined without `keepsCopy`, or if the browser keeps no data. @type {SyncedStore | undefined} */
 export let copy;
+
+/** The store with the unsent edits: the copy, or what is left of it. @type {SyncedStore | undefined} */
+export let outbox;
+
+/** False while this tab works with an admin's token, and must write nothing to the device. */
+export let keepsCopy = true;
+
+const loadWithoutCopy = () => import("./lazy_views/without_copy.js");
 
 /**
  * Sends `change` when data has changed, here or on a node, and when the connection to the nodes ends or is back. Sends `access`
- * when `signedOut` is set.
+ * when `signedOut` changes, `state` when `keepsCopy` or the state of the outbox changes, and `refused` before a 401 ends the
+ * access of a tab without a copy.
  */
 export const changes = new EventTarget();
 
@@ -68,9 +84,6 @@ const MAX_COPIED = 20_000;
 
 /** The only token without a stored description is the first of a cluster. */
 const FIRST_TOKEN = { name: "first", rights: ALL_RIGHTS };
-
-/** The name of the database of `copy`. Another user needs a reload. @type {string | undefined} */
-let database;
 
 /** True if the page works without a copy, because this browser has one of an older version. */
 export let hasOldCopy = false;
@@ -87,7 +100,7 @@ async function databaseOf(token, info) {
 /** @param {LoadSync} loadSync @param {boolean} isSignedOut */
 async function openStore(loadSync, isSignedOut) {
   // Without access, the copy of the last user is only cleared, and its edits are counted.
-  database = (isSignedOut && localStorage.getItem(scoped("database"))) || (await databaseOf(grapevine.token, rights));
+  const database = (isSignedOut && localStorage.getItem(scoped("database"))) || (await databaseOf(grapevine.token, rights));
   if (!database) return undefined;
   localStorage.setItem(scoped("database"), database);
   const store = new SyncedStore(grapevine, await openDatabase(database), {
@@ -102,7 +115,9 @@ async function openStore(loadSync, isSignedOut) {
 /** Opens the copy of the user. @param {LoadSync} loadSync */
 export async function open(loadSync) {
   const reason = !grapevine.token && localStorage.getItem(scoped("signedOut"));
-  copy = await openStore(loadSync, Boolean(reason)).catch(() => undefined);
+  if (isAdmin() && !isCopyChosen(grapevine.token)) dropCopy();
+  else copy = await openStore(loadSync, Boolean(reason)).catch(() => undefined);
+  setOutbox(copy);
   if (reason) await endAccess(reason);
   let wasOnline = copy?.state.isOnline;
   copy?.addEventListener("change", emitChange);
@@ -116,22 +131,77 @@ export async function open(loadSync) {
   await followAccess();
 }
 
+/** @param {SyncedStore | undefined} store */
+function setOutbox(store) {
+  const emitState = () => changes.dispatchEvent(new Event("state"));
+  outbox = store;
+  outbox?.addEventListener("state", emitState);
+  emitState();
+}
+
+/** Tells a tab without a copy about changes. @type {{ close: () => void } | undefined} */
+let subscription;
+
+/** Goes on without a copy, and deletes the one that the user has. It does not reload, because that would lose the token. */
+async function dropCopy() {
+  const [oldCopy, oldOutbox, { token }] = [copy, outbox, grapevine];
+  [copy, keepsCopy] = [undefined, false];
+  setOutbox(undefined);
+  subscription ??= grapevine.watch({}, emitChange, { onState: emitChange, onGap: emitChange });
+  // A copy from before the first token can be in another database than that of the user.
+  await oldCopy?.clear().catch(() => {});
+  oldOutbox?.close();
+  const { openOutbox } = await loadWithoutCopy();
+  const store = await openOutbox({ ...FIRST_TOKEN, .../** @type {object} */ (rights) });
+  if (token !== grapevine.token) store?.stop();
+  store?.addEventListener("change", emitChange);
+  // An outbox stops when its last edit is sent.
+  store?.signal.addEventListener("abort", () => outbox === store && !signedOut && setOutbox(undefined));
+  setOutbox(store);
+  emitChange();
+}
+
+/** Stores the admin's token and a copy from now on, or removes both. @param {boolean} isChosen */
+export function chooseCopy(isChosen) {
+  if (isChosen) return storeAccess(grapevine.token, rights, true);
+  localStorage.removeItem(scoped("keepCopy"));
+  return dropCopy();
+}
+
 /** Finds the other nodes, stores them for the next visit, and returns the state of the cluster. */
 async function discover() {
   const status = await grapevine.discover();
-  localStorage.setItem(scoped("failover"), JSON.stringify({ tokenId: tokenId(grapevine.token), urls: grapevine.failoverUrls }));
+  const found = { tokenId: tokenId(grapevine.token), urls: grapevine.failoverUrls };
+  if (keepsCopy) localStorage.setItem(scoped("failover"), JSON.stringify(found));
   return status;
 }
 
-/** What the access token allows. It never changes. @type {Partial<import("../../../../clients/javascript/src/client.js").AccessToken>} */
-const rights = JSON.parse(localStorage.getItem(scoped("rights")) ?? "{}");
+/** @typedef {Partial<import("../../../../clients/javascript/src/client.js").AccessToken>} Rights */
+
+/** What the access token allows. It is empty for the first token of a cluster. @type {Rights} */
+let rights;
 
 /** Whether this person may change data, and the cluster. Others see no buttons for that. */
-export const mayWrite = rights.role !== "read";
-export const mayManage = [undefined, "admin"].includes(rights.role);
+export let mayWrite = true;
+export let mayManage = true;
 
-/** The author of the messages of a limited token. Other tokens have none. */
-export const userName = rights.issuer || rights.rights?.some((right) => right.collection) ? rights.name || rights.id : undefined;
+/** The author of the messages of a limited token. Other tokens have none. @type {string | undefined} */
+export let userName;
+
+const hasAdminRole = (/** @type {Rights} */ { role = "admin" }) => role === "admin";
+
+/** True if this tab has an admin's token. A cluster without tokens has no admin. */
+export const isAdmin = () => Boolean(grapevine.token) && mayManage;
+
+/** @param {Rights} given */
+function setRights(given) {
+  rights = given;
+  mayWrite = rights.role !== "read";
+  mayManage = hasAdminRole(rights);
+  userName = rights.issuer || rights.rights?.some((right) => right.collection) ? rights.name || rights.id : undefined;
+}
+
+setRights(JSON.parse(localStorage.getItem(scoped("rights")) ?? "{}"));
 
 /** The kinds of data that have a key. They are one part of the page. */
 export const DATA = /** @type {const} */ (["maps", "counters", "keys", "sets"]);
@@ -164,19 +234,17 @@ export function mayOpen(view, status) {
  */
 export let signedOut;
 
+/** Differs after each sign-out. A tab whose token is not stored cannot see a sign-out in any other way. */
+const readSignOutTime = () => localStorage.getItem(scoped("signedOutAt"));
+let signOutTime = readSignOutTime();
+
 /** The request for the first access token. The node can refuse other requests before the token arrives here. */
 let closing = /** @type {Promise<unknown> | undefined} */ (undefined);
 
 /** Creates the first access token, and uses it from now on. */
 export function createFirstToken() {
-  const created = grapevine.tokens.createFirst().then(async ({ token }) => {
-    localStorage.setItem(scoped("token"), token);
-    // After an earlier cluster at this address, the token gets another copy. A reload now would hide the token.
-    if ((await databaseOf(token, FIRST_TOKEN)) !== database) {
-      copy?.clear();
-      addEventListener("hashchange", () => location.reload());
-    }
-    grapevine.token = token;
+  const created = grapevine.tokens.createFirst().then(({ token }) => {
+    signInWithoutCopy(token, {});
     return token;
   });
   closing = created.catch(() => {});
@@ -186,51 +254,78 @@ export function createFirstToken() {
 /** Ends the access, unless the refused token has been replaced. @param {string} token */
 async function onUnauthorized(token) {
   await closing;
-  if (!signedOut && token === (localStorage.getItem(scoped("token")) ?? "")) await signOut(token ? "refused" : "missing");
-  else await followAccess();
+  if (signedOut || token !== (keepsCopy ? storedToken() : grapevine.token)) return followAccess();
+  // Without a copy, only its form has an unsaved text. The next 401 after the form has closed ends the access.
+  if (!keepsCopy && !changes.dispatchEvent(new Event("refused", { cancelable: true }))) return;
+  if (token === storedToken()) await signOut(token ? "refused" : "missing");
+  else await endAccess("refused");
 }
 
 /** Makes this tab follow the access that `localStorage` has. */
 async function followAccess() {
   await closing;
-  const token = localStorage.getItem(scoped("token")) ?? "";
+  const token = storedToken();
   const reason = !token && localStorage.getItem(scoped("signedOut"));
+  if (isAdmin() && signOutTime === readSignOutTime()) {
+    // The token in memory belongs to this tab, whatever the other tabs store.
+    if (!keepsCopy) return;
+    // The person has unticked the box in another tab, which may have removed the token already.
+    if (!isCopyChosen(grapevine.token) && (token === grapevine.token || reason === "missing")) return dropCopy();
+  }
   if (reason) return endAccess(reason);
   if (!signedOut && token === grapevine.token) return;
-  // Another tab may have created the first token.
-  const isFirst = token && !grapevine.token && !localStorage.getItem(scoped("rights"));
-  if (isFirst && (await databaseOf(token, FIRST_TOKEN)) === database && !signedOut) grapevine.token = token;
-  else {
-    await endAccess("left");
-    location.reload();
-  }
+  await endAccess("left");
+  location.reload();
 }
 
 /** Hides and deletes the data in this tab. Edits that are not sent stay. @param {string} reason */
 async function endAccess(reason) {
   if (signedOut) return;
-  [signedOut, grapevine.token] = [reason, ""];
+  subscription?.close();
+  [signedOut, grapevine.token, subscription] = [reason, "", undefined];
   changes.dispatchEvent(new Event("access"));
-  await copy?.clear();
+  await outbox?.clear();
 }
 
-/** Signs in. Without a token, it succeeds if the cluster needs none. @param {string} token */
-export async function signIn(token) {
+/**
+ * Signs in. Without a token, it succeeds if the cluster needs none.
+ * @param {string} token
+ * @param {boolean} [isChosen] True if the person has chosen a copy. Only an admin must do that.
+ */
+export async function signIn(token, isChosen = false) {
   const given = new Grapevine({ nodes: NODE_URL, token, rounds: 1 });
   await given.cluster.status();
+  const info = token ? await given.tokens.own() : {};
+  if (token && hasAdminRole(info) && !isChosen) signInWithoutCopy(token, info);
+  else storeAccess(token, info, isChosen);
+}
+
+/** Signs in all tabs, and later visits. @param {string} token @param {Rights} info @param {boolean} isChosen */
+function storeAccess(token, info, isChosen) {
+  if (isChosen) localStorage.setItem(scoped("keepCopy"), tokenId(token));
   if (token) {
-    localStorage.setItem(scoped("rights"), JSON.stringify(await given.tokens.own()));
+    localStorage.setItem(scoped("rights"), JSON.stringify(info));
     localStorage.setItem(scoped("token"), token);
   }
   localStorage.removeItem(scoped("signedOut"));
   location.reload();
 }
 
+/** Signs in only this tab, until it reloads. @param {string} token @param {Rights} info */
+function signInWithoutCopy(token, info) {
+  // The next visit asks for a token, also without a network.
+  if (!storedToken()) localStorage.setItem(scoped("signedOut"), "missing");
+  [signedOut, signOutTime, grapevine.token] = [undefined, readSignOutTime(), token];
+  setRights(info);
+  dropCopy();
+  changes.dispatchEvent(new Event("access"));
+}
+
 /** Ends the access in all tabs. */
 export function signOut(reason = "left") {
+  if (reason === "left") localStorage.setItem(scoped("signedOutAt"), String(Date.now()));
   localStorage.setItem(scoped("signedOut"), reason);
-  localStorage.removeItem(scoped("token"));
-  localStorage.removeItem(scoped("rights"));
+  for (const key of ["token", "rights", "keepCopy"]) localStorage.removeItem(scoped(key));
   return endAccess(reason);
 }
 
@@ -376,7 +471,7 @@ export async function readContact(id) {
 
 /** @param {string} collection @param {string} key */
 export async function pendingChange(collection, key) {
-  return (await copy?.pending({ collection, key }))?.at(0);
+  return (await copy?.queuedChanges({ collection, key }))?.at(0);
 }
 
 /**
@@ -388,7 +483,7 @@ export async function pendingChange(collection, key) {
  */
 export async function withRefused(collection, page, cursor, matches = () => true) {
   if (!copy?.state.refused) return page;
-  const changes = (await copy.pending()).filter((change) => change.collection === collection && change.refusal);
+  const changes = (await copy.pending()).filter((change) => change.collection === collection && change.state === "refused");
   const rows = await copy.read(
     collection,
     changes.map(({ key }) => key),
@@ -402,11 +497,15 @@ export async function withRefused(collection, page, cursor, matches = () => true
 
 /**
  * Edits a contact or a map. The edit is kept in this browser until a node has it. Waits a moment for that, and returns the
- * refusal if there is one. The change then stays on its record.
+ * refusal if there is one. The change then stays on its record. Without a copy, it rejects unless a node has stored the edit.
  * @param {Edit} change
  * @param {import("../../../../clients/javascript/src/client.js").ReadValue} [seen] What the person saw.
  */
 export async function edit(change, seen) {
+  if (!keepsCopy) {
+    await (await loadWithoutCopy()).sendEdit(change, seen);
+    return void emitChange();
+  }
   if (!copy) throw new Error(t.errors.storage);
   await copy.edit(change, seen);
   if (isOffline()) return undefined;
@@ -416,7 +515,9 @@ export async function edit(change, seen) {
 
 /** @param {import("../../../../clients/javascript/src/client.js").Refusal} refusal */
 export function describeRefusal({ kind, reason }) {
-  return kind === "lost" || kind === "gone" || kind === "too_old" ? t.offline[kind] : `${t.offline.rejected} ${reason}`;
+  if (kind === "deleted" || kind === "missing") return t.offline.set_aside;
+  const hasText = kind === "lost" || kind === "gone" || kind === "too_old" || kind === "draft";
+  return hasText ? t.offline[kind] : `${t.offline.rejected} ${reason}`;
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { sleep, throttle } from "../../../../clients/javascript/src/util.js";
-import { changes, copy, hasOldCopy, mayWrite, viewOf } from "./data.js";
+import { changes, hasOldCopy, mayWrite, outbox, viewOf } from "./data.js";
 import { formatAgo, formatTime, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
@@ -190,8 +190,8 @@ export function useLatest(target, event, read) {
   return value;
 }
 
-/** The state of the copy, always the current one. */
-export const useCopyState = () => useLatest(copy, "state", () => copy?.state);
+/** The state of the copy or of its outbox, always the current one. */
+export const useCopyState = () => useLatest(changes, "state", () => outbox?.state);
 
 /** Runs an action of the person. Returns what runs it, whether it runs, and its error. */
 export function useAction() {

@@ -1,5 +1,5 @@
-// Protects what a person has typed and not saved: leaving asks first, and the end of access keeps it as a draft.
-import { changes, copy } from "./data.js";
+// Protects what a person has typed and not saved: leaving asks first, and the end of access keeps it as a draft in the copy.
+import { changes, copy, signedOut } from "./data.js";
 import { loadSync } from "./lazy.js";
 import { t } from "./texts.js";
 import { ask } from "./ui.js";
@@ -41,7 +41,10 @@ addEventListener("hashchange", async (event) => {
 
 addEventListener("beforeunload", (event) => unsaved().length > 0 && event.preventDefault());
 
+changes.addEventListener("refused", (event) => unsaved().length > 0 && event.preventDefault());
+
 changes.addEventListener("access", () => {
+  if (!signedOut) return;
   for (const { edit, read } of unsaved())
     if (edit) loadSync().then(({ saveDraft }) => copy?.changeQueue((tables) => saveDraft(tables, edit, read)));
   forms.clear();

@@ -4,7 +4,8 @@
  * @typedef {object} Node A node, as the controls report it.
  * @property {string} name
  * @property {string} url
- * @property {"running" | "cut" | "stopped"} state
+ * @property {boolean} guest True if it has joined from another process. The controls cannot cut or stop it.
+ * @property {"running" | "cut" | "stopped" | "unreachable"} state Only a guest is unreachable.
  * @property {string | null} seed The name of the node through which it joins.
  * @property {boolean} sharded
  * @property {number} version It rises with each change of its data.
@@ -14,6 +15,16 @@
 
 export const KEYS = { contact: "ada", counter: "likes", topic: "chat" };
 const CONTACT = `contacts/${KEYS.contact}`;
+const CONVERGENCE_TIMEOUT_MS = 20_000;
+const RETRY_MS = 100;
+
+/** It is usually an admin's token, and browsers write even `sessionStorage` to the disk. So it stays in memory. */
+let token = "";
+
+/** @param {string} given */
+export function setToken(given) {
+  token = given.trim();
+}
 
 /** Runs a control such as `cut/node-3`, or only reads. @param {string} [action] @returns {Promise<Node[]>} */
 export async function control(action) {
@@ -24,7 +35,6 @@ export async function control(action) {
 
 /** Returns null if the entity does not exist. @param {Node} node @param {string} path @param {object} [body] */
 async function request(node, path, method = "GET", body = undefined) {
-  const token = sessionStorage.getItem("token");
   const response = await fetch(`${node.url}/v1/${path}`, {
     method,
     headers: { ...(token && { Authorization: `Bearer ${token}` }), ...(body && { "Content-Type": "application/json" }) },
@@ -63,8 +73,19 @@ export const readMessages = (node) => request(node, `topics/${KEYS.topic}/messag
 /** @param {Node} node @param {string} body */
 export const post = (node, body) => request(node, `topics/${KEYS.topic}/messages`, "POST", { author: node.name, body });
 
-/** @param {Node} node */
-export const converge = (node) => request(node, "cluster/convergence?wait=20s");
+/** Waits until these nodes have the same data. A guest that has stopped does not delay that. @param {Node[]} nodes */
+export async function converge(nodes) {
+  const deadline = Date.now() + CONVERGENCE_TIMEOUT_MS;
+  for (;;) {
+    // The node leaves out the members that it does not reach, and a healed link takes a moment to open.
+    /** @type {{ uncompared: { name: string }[] }} */
+    const { uncompared } = await request(nodes[0], `cluster/convergence?live=true&wait=${CONVERGENCE_TIMEOUT_MS}ms`);
+    const absent = nodes.find((node) => uncompared.some(({ name }) => name === node.name));
+    if (!absent) return;
+    if (Date.now() > deadline) throw new Error(`${nodes[0].name} does not reach ${absent.name}`);
+    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+  }
+}
 
 /** Returns the names of the nodes that hold a key. @param {Node} node @param {string} key @returns {Promise<string[]>} */
 export async function owners(node, key) {

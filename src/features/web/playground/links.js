@@ -1,11 +1,12 @@
-// Draws the connections between the nodes. A dot travels along one when a node has stored a delta that came over it.
+// Shows the connections between the nodes. A dot travels along one when a node has stored a delta that came over it.
 
+import { Graph } from "../page/lazy_views/graph.js";
 import { useEffect, useRef, useState } from "../page/vendor/hooks.js";
 import { html } from "./ui.js";
 
 /** @typedef {import("./api.js").Node} Node */
 
-const [WIDTH, HEIGHT, BASE] = [1100, 112, 90];
+const WIDTH = 1100;
 const MAX_DOTS = 32;
 
 /** Returns the node that has sent the most since `before`, if data has arrived. @param {Node} node @param {Node} [before] */
@@ -18,7 +19,7 @@ function sender(node, before) {
 /** @param {{ nodes: Node[] }} props */
 export function Links({ nodes }) {
   const before = useRef(nodes);
-  const [dots, setDots] = useState(/** @type {{ id: string, from: number, to: number }[]} */ ([]));
+  const [dots, setDots] = useState(/** @type {import("../page/lazy_views/graph.js").GraphDot[]} */ ([]));
   useEffect(() => {
     const arrived = nodes.flatMap((node, to) => {
       const from = nodes.findIndex(({ name }) => name === sender(node, before.current[to]));
@@ -28,19 +29,10 @@ export function Links({ nodes }) {
     if (arrived.length > 0) setDots((old) => [...old, ...arrived].slice(-MAX_DOTS));
   }, [nodes]);
 
-  const x = (/** @type {number} */ index) => ((index + 0.5) * WIDTH) / nodes.length;
-  const path = (/** @type {number} */ from, /** @type {number} */ to) => {
-    const rise = 160 * (Math.abs(from - to) / (nodes.length - 1)) ** 1.5;
-    return `M${x(from)} ${BASE} Q${(x(from) + x(to)) / 2} ${BASE - rise} ${x(to)} ${BASE}`;
-  };
   const links = nodes.flatMap((node, to) =>
-    nodes.slice(0, to).map((other, from) => html`<path d=${path(from, to)} class=${other.name in node.links ? "up" : "down"} />`),
+    nodes.slice(0, to).map((other, from) => ({ from, to, isDown: !(other.name in node.links) })),
   );
-  const dot = (/** @type {typeof dots[0]} */ { id, from, to }) =>
-    html`<circle key=${id} class="delta" r="8" style=${{ offsetPath: `path("${path(from, to)}")` }} />`;
-  const circle = (/** @type {Node} */ node, /** @type {number} */ index) =>
-    html`<g class=${node.state} transform="translate(${x(index)} ${BASE})"><circle r="17" /><text y="5">${index + 1}</text></g>`;
-  return html`<svg viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img" aria-label="The connections, and the deltas that travel on them">
-    <g>${links}</g><g>${dots.map(dot)}</g><g>${nodes.map(circle)}</g>
-  </svg>`;
+  const circles = nodes.map(({ state }, index) => ({ state, symbol: index + 1 }));
+  const label = "The connections, and the deltas that travel on them";
+  return html`<${Graph} nodes=${circles} links=${links} dots=${dots} width=${WIDTH} label=${label} />`;
 }

@@ -37,15 +37,16 @@ function Cluster({ nodes, run }) {
   const version = JSON.stringify(
     nodes.map((node) => [node.version, node.sharded && node.applied, node.state, Object.keys(node.links)]),
   );
-  const running = nodes.find((node) => node.state !== "stopped");
+  const own = nodes.filter((node) => !node.guest);
+  const running = own.find((node) => node.state !== "stopped");
   const { error } = useLoaded(async () => running && api.readCounter(running), version);
   const signIn = html`<section class="tour" aria-label="Access">
     <p>This cluster has access tokens. Paste one, for example from the file that <code>grapevine dev</code> names.</p>
-    <${Field} label="Token" type="password" save=${(/** @type {string} */ token) => sessionStorage.setItem("token", token.trim())} />
+    <${Field} label="Token" type="password" save=${api.setToken} />
   </section>`;
   const guide = running?.sharded
     ? html`<${Locator} node=${running} version=${version} />`
-    : nodes.length > 1 && html`<${Tour} nodes=${nodes} run=${run} />`;
+    : own.length > 1 && html`<${Tour} nodes=${own} run=${run} />`;
   return html`${error?.cause === 401 ? signIn : guide}
     <${Links} nodes=${nodes} />
     <div class="nodes">${nodes.map((node) => html`<${NodeView} key=${node.name} ...${{ node, version, run }} />`)}</div>`;

@@ -5,7 +5,7 @@ import { Field, html, useLoaded } from "./ui.js";
 
 /** @typedef {{ node: api.Node, version: string, run: import("./ui.js").Run }} Props */
 
-const STATES = { running: "connected", cut: "cut off", stopped: "stopped" };
+const STATES = { running: "connected", cut: "cut off", stopped: "stopped", unreachable: "unreachable" };
 const FIELDS = { title: "Title", organization: "Company", note: "Note" };
 
 /** @param {Props} props */
@@ -14,16 +14,20 @@ export function NodeView(props) {
   const button = (/** @type {string} */ action, /** @type {string} */ label) =>
     html`<button onClick=${() => run(() => api.control(`${action}/${node.name}`))}>${label}</button>`;
   const isStopped = node.state === "stopped";
+  const controls = html`${!isStopped && (node.state === "cut" ? button("heal", "Heal") : button("cut", "Cut off"))}
+    ${isStopped ? button("start", "Start") : button("stop", "Stop")}`;
+  const absence = isStopped
+    ? "Its data stays on its disk. It catches up when you start it."
+    : html`It catches up when you start it again. To forget it, run <code>grapevine cluster forget ${node.name}</code>.`;
   const isAlone = node.state === "running" && Object.keys(node.links).length === 0;
   return html`<section class="node ${node.state}" aria-label=${node.name}>
     <header>
       <h2>${node.name}</h2><span class="state">${isAlone ? "alone" : STATES[node.state]}</span>
-      ${!isStopped && (node.state === "cut" ? button("heal", "Heal") : button("cut", "Cut off"))}
-      ${isStopped ? button("start", "Start") : button("stop", "Stop")}
+      ${!node.guest && controls}
     </header>
     ${
-      isStopped
-        ? html`<p class="part muted">Its data stays on its disk. It catches up when you start it.</p>`
+      isStopped || node.state === "unreachable"
+        ? html`<p class="part muted"><span>${absence}</span></p>`
         : html`<${Part} ...${props} title="Contact" id=${api.KEYS.contact} load=${api.readContact} view=${Contact} />
           <${Part} ...${props} title="Counter" id=${api.KEYS.counter} load=${api.readCounter} view=${Counter} />
           <${Part} ...${props} title="Messages" id=${api.KEYS.topic} load=${api.readMessages} view=${Messages} />`
@@ -31,6 +35,7 @@ export function NodeView(props) {
     <footer>
       <a href=${node.url}>${new URL(node.url).host}</a><a href="${node.url}/docs">API</a>
       ${node.seed && html`<span>seed: ${node.seed}</span>`}
+      ${node.guest && html`<span>joined through a seed</span>`}
     </footer>
   </section>`;
 }

@@ -13,12 +13,12 @@ function steps(nodes) {
   const heal = async () => {
     for (const { name } of nodes) await api.control(`start/${name}`);
     await api.control("heal");
-    await api.converge(home);
+    await api.converge(nodes);
   };
   const cut = async () => {
     await heal();
     await api.edit(home, { title: "Analyst", organization: null, note: null });
-    await api.converge(home);
+    await api.converge(nodes);
     await api.control(`cut/${ship.name}`);
   };
   return [

@@ -14,8 +14,18 @@ const NO_NETWORK = /Failed to load resource: net::ERR_|net::ERR_INTERNET_DISCONN
 
 /** Starts the browser that is named in `CHROMIUM`, or Debian's. @param {string[]} flags */
 export function startBrowser(...flags) {
+  return chromium.launch(launchOptions(flags));
+}
+
+/** Starts a browser that writes its profile to a directory. The profiles of `visit` are in memory. @param {string} directory */
+export function startBrowserOnDisk(directory) {
+  return chromium.launchPersistentContext(directory, { ...launchOptions([]), locale: "en" });
+}
+
+/** @param {string[]} flags */
+function launchOptions(flags) {
   const executablePath = process.env.CHROMIUM ?? (existsSync(HEADLESS_SHELL) ? HEADLESS_SHELL : "/usr/bin/chromium");
-  return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-background-networking", ...flags] });
+  return { executablePath, args: ["--disable-gpu", "--disable-background-networking", ...flags] };
 }
 
 /**
@@ -23,10 +33,12 @@ export function startBrowser(...flags) {
  * @param {import("playwright-core").Browser} browser
  * @param {string} url
  * @param {{ width?: number, colorScheme?: "light" | "dark", locale?: string, height?: number, token?: string, timezoneId?: string, serviceWorkers?: "block" }} [options]
- *   With `token`, the person is signed in.
+ *   With `token`, the person is signed in, and keeps a copy.
  */
 export async function visit(browser, url, { width = 1300, height = 800, token, ...options } = {}) {
-  const origins = token ? [{ origin: new URL(url).origin, localStorage: [{ name: "token", value: token }] }] : [];
+  const stored = token && { token, keepCopy: token.split(".")[1] };
+  const localStorage = Object.entries(stored ?? {}).map(([name, value]) => ({ name, value }));
+  const origins = token ? [{ origin: new URL(url).origin, localStorage }] : [];
   const storageState = { cookies: [], origins };
   const context = await browser.newContext({ viewport: { width, height }, locale: "en", storageState, ...options });
   const page = await context.newPage();

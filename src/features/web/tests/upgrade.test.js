@@ -1,4 +1,4 @@
-// Upgrades two hubs, a leaf and three browsers of 0.5.0 by docs/operations/upgrade.md, while writes go on.
+// Upgrades two hubs, a shop with a scope and three browsers of the last release by docs/operations/upgrade.md, while writes go on.
 // $OLD_GRAPEVINE is the old program. `tests/system/cluster/test_upgrade.py` builds it, and runs this file.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -15,6 +15,11 @@ import { copiedKeys, startBrowser, visit } from "./browser.js";
 const PHOTO_BYTES = 600_000;
 const run = promisify(execFile);
 
+// A node serves its provider for Yjs, but not Yjs itself.
+const { stdout: YJS } = await run("npx", ["rolldown", "node_modules/yjs/dist/yjs.mjs", "--platform", "browser"], {
+  cwd: join(import.meta.dirname, "../../../../examples/checklist"),
+});
+
 /** @param {Node} node @param {string} token @param {string} path @param {RequestInit} [request] */
 function send(node, token, path, request = {}) {
   const headers = { authorization: `Bearer ${token}`, "content-type": "application/json", ...request.headers };
@@ -28,11 +33,22 @@ function send(node, token, path, request = {}) {
 async function openApplication(browser, node, token, name) {
   const url = `${node.url}/client.js`;
   const { page, context } = await visit(browser, url, { token, serviceWorkers: "block" });
+  await context.route("**/library.js", (route) => route.fulfill({ body: YJS, contentType: "text/javascript" }));
+  await context.route(/\/client\/yjs/, async (route) => {
+    const body = (await (await route.fetch()).text()).replace('from "yjs"', 'from "/library.js"');
+    await route.fulfill({ body, contentType: "text/javascript" });
+  });
   const evaluate = (/** @type {string} */ code) => page.evaluate(`(async () => { ${code} })()`);
   const open = `const { Grapevine, LocalCopy } = await import("${url}");
     globalThis.copy = await LocalCopy.open(new Grapevine({ token: localStorage.token }), { prefix: ["${name}/"] });
-    globalThis.orders = copy.collection("${name}/orders/");`;
-  await evaluate(`${open} for (const id of ["early", "late"]) await orders.put(id, { title: "Pump" });`);
+    globalThis.orders = copy.collection("${name}/orders/");
+    const [folder] = document.body.textContent.match(/\\/web\\/[^/]+\\/client/);
+    const [{ YjsProvider }, Y] = await Promise.all([import(folder + "/yjs.js"), import("/library.js")]);
+    const doc = new Y.Doc();
+    globalThis.note = doc.getText();
+    globalThis.provider = new YjsProvider(copy, "${name}/note/", doc, { sendDelayMs: 0 });
+    await provider.whenLoaded;`;
+  await evaluate(open);
   const reload = async () => {
     await page.goto("about:blank");
     await context.setOffline(false);
@@ -41,7 +57,7 @@ async function openApplication(browser, node, token, name) {
   };
   const sync = async () => {
     await context.setOffline(false);
-    const isEmpty = "await copy.sync(); return copy.state.waiting === 0;";
+    const isEmpty = "await provider.whenStored(); await copy.sync(); return copy.state.waiting === 0;";
     await until(() => evaluate(isEmpty).catch(() => false), `${name} has sent its edits`, 60);
   };
   await sync();
@@ -54,7 +70,7 @@ async function openApplication(browser, node, token, name) {
  */
 async function editOnBothSides({ name, context, evaluate }, office, id) {
   await context.setOffline(true);
-  await evaluate(`await orders.put({ ...(await orders.get("${id}")), title: "Offline" });
+  await evaluate(`await orders.form(await orders.get("${id}")).save({ title: "Offline" });
     await copy.counter("${name}/checks").increment();`);
   await office.maps.patch(`${name}/orders/${id}`, { title: "Office" });
 }
@@ -83,7 +99,7 @@ function startSelling(nodes, token) {
   const sell = async (/** @type {Node} */ node) => {
     const count = { method: "POST", headers: { "idempotency-key": `sale-${sales.length}` } };
     const receipt = { method: "PATCH", body: JSON.stringify({ [node.name]: true }) };
-    const counted = await send(node, token, "/v1/counters/sales/increment", count);
+    const counted = await send(node, token, "/v1/counters/receipts%2Fcount/increment", count);
     const stored = await send(node, token, `/v1/maps/receipts%2F${sales.length}`, receipt);
     return counted.ok && stored.ok ? [node.name] : [];
   };
@@ -113,7 +129,7 @@ async function assertConflict(node, token, path) {
   assert.deepEqual(values, [["Office", "Offline"]], `${path} on ${node.name}`);
 }
 
-test("an upgrade loses no write, conflict, unsent edit or photo, and counts nothing twice", async (t) => {
+test("an upgrade loses no write, conflict, unsent edit, note or photo, and counts nothing twice", async (t) => {
   const old = process.env.OLD_GRAPEVINE ?? assert.fail("OLD_GRAPEVINE is not set");
   const [cluster, browser] = await Promise.all([Cluster.start(2, old), startBrowser()]);
   t.after(() => Promise.all([browser.close(), cluster.close()]));
@@ -122,22 +138,32 @@ test("an upgrade loses no write, conflict, unsent edit or photo, and counts noth
   const office = new Grapevine({ nodes: hub.url });
   const { token } = await office.tokens.createFirst();
   office.token = token;
-  const leaf = await cluster.join("shop", (await office.cluster.invite({ kind: "leaf" })).invitation);
+  const { invitation } = await office.cluster.invite({ kind: "leaf", write: ["van/", "tablet/", "receipts/"] });
+  const leaf = await cluster.join("shop", invitation);
   const command = (/** @type {string[]} */ ...words) =>
     run(hub.program, [...words, "--node", hub.url], { env: { ...process.env, GRAPEVINE_TOKEN: token } });
   const converge = () => command("cluster", "wait", "--members", "3", "--live", "--for", "120");
   await office.contacts.put("ada", { name: "Ada" });
+  for (const name of ["van", "tablet"]) {
+    const body = JSON.stringify({ properties: { title: { type: "string" } } });
+    assert((await send(hub, token, `/v1/schemas/${name}/orders/`, { method: "PUT", body })).ok);
+  }
   await converge();
 
-  // Each application has a conflict on the nodes, and unsent work that will cause another.
+  // Each application has a conflict on the nodes, a refused edit, and unsent work that will cause another conflict.
   const van = await openApplication(browser, leaf, token, "van");
   const tablet = await openApplication(browser, leaf, token, "tablet");
   for (const application of [van, tablet]) {
+    await application.evaluate(`for (const id of ["early", "late"]) await orders.create(id, { title: "Pump" });`);
+    await application.sync();
     await converge();
     await editOnBothSides(application, office, "early");
+    await application.evaluate(`note.insert(0, "Sent. "); await orders.create("refused", { title: 7, hours: 2 });`);
     await application.sync();
+    assert.equal(await application.evaluate("return copy.state.refused;"), 1);
     await editOnBothSides(application, office, "late");
-    await application.evaluate(`await orders.put("new", { title: "Lock" });
+    await application.evaluate(`note.insert(note.length, "Unsent."); await provider.whenStored();`);
+    await application.evaluate(`await orders.create("new", { title: "Lock" });
       await orders.attach("new", "photos", new Blob([new Uint8Array(${PHOTO_BYTES}).fill(7)], { type: "image/jpeg" }));`);
   }
   const desk = await editOnWebPage(browser, hub, token);
@@ -149,6 +175,8 @@ test("an upgrade loses no write, conflict, unsent edit or photo, and counts noth
   await converge();
   for (const node of nodes) {
     await shop.waitForMore();
+    // Old and new nodes sync. So the shop can stay on the old version, although both hubs have the new one.
+    await converge();
     await node.kill("SIGTERM");
     await shop.waitForMore();
     node.program = program;
@@ -159,9 +187,13 @@ test("an upgrade loses no write, conflict, unsent edit or photo, and counts noth
 
   // The van and the web page load the new client. The tablet goes on with the old one.
   await van.reload();
-  await van.evaluate("await copy.flush();");
-  assert.deepEqual(await van.evaluate("return [await copy.pending(), await copy.setAside()];"), [[], []]);
-  await tablet.sync();
+  for (const application of [van, tablet]) {
+    await application.sync();
+    const pending = await application.evaluate("await copy.flush(); return (await copy.pending()).map(({ key }) => key);");
+    assert.deepEqual(pending, [`${application.name}/orders/refused`]);
+    await application.evaluate(`await orders.form(await orders.get("refused")).save({ title: "Corrected" });`);
+    await application.sync();
+  }
   await desk.setOffline(false);
   await (await desk.newPage()).goto(hub.url);
   await until(async () => (await office.contacts.get("ada")).conflicts === 1, "the web page has sent its edit", 60);
@@ -170,14 +202,15 @@ test("an upgrade loses no write, conflict, unsent edit or photo, and counts noth
 
   for (const node of nodes) {
     const client = new Grapevine({ nodes: node.url, token });
-    assert.equal((await client.counters.get("sales")).value, shop.sales.length);
+    assert.equal((await client.counters.get("receipts/count")).value, shop.sales.length);
     for (const [number, names] of shop.sales.entries()) {
       const receipt = /** @type {Record<string, boolean>} */ (await client.maps.get(`receipts/${number}`));
       for (const name of names) assert(receipt[name], `${node.name} lacks sale ${number} of ${name}`);
     }
-    await assertConflict(node, token, "/v1/contacts/ada");
+    if (node !== leaf) await assertConflict(node, token, "/v1/contacts/ada");
     for (const { name } of [van, tablet]) {
       assert.equal((await client.counters.get(`${name}/checks`)).value, 2);
+      assert.deepEqual({ ...(await client.maps.get(`${name}/orders/refused`)) }, { title: "Corrected", hours: 2 });
       for (const id of ["early", "late"]) await assertConflict(node, token, `/v1/maps/${name}/orders/${id}`);
       const photo = await until(async () => {
         const { photos = {} } = await (await send(node, token, `/v1/maps/${name}/orders/new`)).json();
@@ -186,6 +219,10 @@ test("an upgrade loses no write, conflict, unsent edit or photo, and counts noth
       }, `the photo of ${name}`);
       assert.deepEqual(new Uint8Array(photo ?? []), new Uint8Array(PHOTO_BYTES).fill(7));
     }
+  }
+  for (const { name } of [van, tablet]) {
+    const { evaluate } = await openApplication(browser, hub, token, name);
+    assert.equal(await evaluate("return note.toString();"), "Sent. Unsent.");
   }
   t.diagnostic(`${shop.sales.length} sales`);
 

@@ -12,7 +12,7 @@ use std::{
 use grapevine_cluster::{Eviction, MAX_EVICTIONS, Member, MemberListError, registry::Registry};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LeafId, PartitionId};
-use grapevine_sync::engine::{AbsenceTracker, LocalProgress, PeerStatus, Quorum};
+use grapevine_sync::engine::{AbsenceTracker, LastContact, LocalProgress, Quorum};
 use uuid::Uuid;
 
 use super::{
@@ -30,8 +30,8 @@ const MAX_GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// A longer time between two rounds counts only this much, because the process was suspended.
 const MAX_ROUND_TIME: Duration = Duration::from_secs(5);
 
-/// The status of all members is expensive, so it is read only this often in a grace period.
-const STATUS_READS_PER_GRACE_PERIOD: u32 = 10;
+/// The last contacts with all members are read this often in a grace period.
+const CONTACT_READS_PER_GRACE_PERIOD: u32 = 10;
 
 /// The members in one round of the membership.
 #[derive(Clone, Copy)]
@@ -48,8 +48,8 @@ pub(crate) struct Evictor {
     absence: AbsenceTracker,
     file: SilenceFile,
     last_round: Instant,
-    statuses: BTreeMap<ReplicaId, PeerStatus>,
-    next_status_read: Instant,
+    contacts: BTreeMap<ReplicaId, LastContact>,
+    next_contact_read: Instant,
     /// How long this node has been allowed to evict, without a break.
     majority_time: Duration,
     /// How long it has waited for a member from which it can rejoin.
@@ -66,8 +66,8 @@ impl Evictor {
             absence: AbsenceTracker::new(file.saved().clone()),
             file,
             last_round: Instant::now(),
-            statuses: BTreeMap::new(),
-            next_status_read: Instant::now(),
+            contacts: BTreeMap::new(),
+            next_contact_read: Instant::now(),
             majority_time: Duration::ZERO,
             waiting_time: Duration::ZERO,
             registry_version: None,
@@ -89,7 +89,7 @@ impl Evictor {
         };
         let mut due = BTreeSet::new();
         // A leaf does not know which members are alive.
-        if !members.ourselves.metered {
+        if !members.ourselves.is_leaf {
             let quorum = members.quorum();
             let is_waiting = matches!(status.rejoin, Some(RejoinStatus::Waiting(_)));
             count_while(quorum.may_evict(), &mut self.majority_time, elapsed);
@@ -104,7 +104,7 @@ impl Evictor {
         self.node.eviction_status.send_replace(status);
         for replica in due {
             let name = members.name(replica);
-            tracing::warn!(%replica, name, "evicting a member that was silent, or acknowledged no write, for too long");
+            tracing::warn!(%replica, name, "forgetting a member that was silent, or acknowledged no write, for too long");
             self.node.member_list.evict(replica).await?;
         }
         self.evict_replaced(members).await?;
@@ -119,7 +119,7 @@ impl Evictor {
             .snapshot()
             .state()
             .partition(PartitionId::tokens())
-            .steps;
+            .change_count;
         if self.registry_version != Some(version) {
             let registry = Registry::new(store.clone(), self.node.keyring.clone());
             registry.revoke_late_joins().await?;
@@ -148,27 +148,24 @@ impl Evictor {
         self.absence
             .set_absent(absent.filter(|member| *member != members.replica));
         if self.absence.silences().is_empty() {
-            self.statuses.clear();
-        } else if Instant::now() >= self.next_status_read {
-            let peers = self.node.driver.peers().await.into_iter();
-            self.statuses = peers
-                .map(|peer| (peer.status.replica, peer.status))
-                .collect();
-            self.next_status_read =
-                Instant::now() + self.grace_period() / STATUS_READS_PER_GRACE_PERIOD;
+            self.contacts.clear();
+        } else if Instant::now() >= self.next_contact_read {
+            self.contacts = self.node.driver.last_contacts().await;
+            self.next_contact_read =
+                Instant::now() + self.grace_period() / CONTACT_READS_PER_GRACE_PERIOD;
         }
-        let statuses = &self.statuses;
+        let contacts = &self.contacts;
         let listed = members.known.member_list.iter();
         let absent = listed.filter(|(replica, _)| !members.alive.contains(replica));
         let absent = absent.map(|(replica, member)| {
-            let bundle = statuses.get(replica).and_then(|status| status.bundle);
+            let bundle = contacts.get(replica).and_then(|contact| contact.bundle);
             (*replica, member.store_id, bundle)
         });
         let now = self.progress(members.replica);
         self.absence.note_bundles(absent, now);
-        let reported = statuses
-            .values()
-            .filter_map(|status| Some((status.replica, status.reported_unix_ms?)));
+        let reported = contacts
+            .iter()
+            .filter_map(|(replica, contact)| Some((*replica, contact.reported_unix_ms?)));
         self.absence.note_reports(reported, now);
         let period = self.grace_period();
         self.file.save(self.absence.silences(), period).await;
@@ -235,11 +232,11 @@ impl Evictor {
         for eviction in evictions {
             if eviction.store == members.ourselves.store_id && returned.contains(&eviction.id()) {
                 let by = eviction.by;
-                tracing::info!(%by, "this node was evicted and has rejoined");
+                tracing::info!(%by, "this node was forgotten and has rejoined");
                 self.node.member_list.clear(*eviction).await?;
             }
         }
-        if !members.ourselves.metered {
+        if !members.ourselves.is_leaf {
             let too_many = evictions.len().saturating_sub(MAX_EVICTIONS);
             for eviction in evictions.iter().take(too_many) {
                 self.node.member_list.clear(*eviction).await?;
@@ -302,7 +299,7 @@ impl RoundMembers<'_> {
         let evictors = self
             .absent_evictors()
             .into_iter()
-            .filter(|_| !self.ourselves.metered);
+            .filter(|_| !self.ourselves.is_leaf);
         Some(RejoinStatus::Waiting(
             evictors.map(|replica| self.name(replica)).collect(),
         ))

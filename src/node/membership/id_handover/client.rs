@@ -102,7 +102,7 @@ impl HandoverClient {
             store: Uuid::nil(),
             http: String::new(),
             peer: String::new(),
-            metered: local.metered,
+            is_leaf: local.is_leaf,
             is_time_source: false,
             ephemeral: local.ephemeral,
             unix_ms: 0,

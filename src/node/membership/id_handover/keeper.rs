@@ -190,7 +190,7 @@ mod tests {
             store,
             http: String::new(),
             peer: String::new(),
-            metered: true,
+            is_leaf: true,
             is_time_source: false,
             ephemeral: false,
             unix_ms: 0,

@@ -205,7 +205,7 @@ impl IdHandover {
         }
         let local = &self.client.config.local;
         let mut addresses = addresses_of_all_hubs(store_id, seeds, &hubs);
-        addresses.retain(|address| local.metered || *address != local.peer);
+        addresses.retain(|address| local.is_leaf || *address != local.peer);
         addresses
     }
 }

@@ -73,7 +73,7 @@ impl Fixture {
             name: "ship".to_owned(),
             http: String::new(),
             peer: String::new(),
-            metered: false,
+            is_leaf: false,
             ephemeral: false,
             zone: String::new(),
             weight: 1,

@@ -74,21 +74,64 @@ fn request() -> impl Strategy<Value = Request> {
     ]
 }
 
-/// Returns a version that claims all writes of all nodes, and a deadline in an hour.
-fn invented_version(cluster: &TestCluster) -> Value {
+/// Returns a version that claims all writes of all nodes, and a deadline in `lifetime_ms`.
+fn invented_version(cluster: &TestCluster, lifetime_ms: i64) -> Value {
     let replicas = cluster
         .nodes
         .iter()
         .filter_map(|node| node.store().replica());
     let dots: Vec<_> = replicas.map(|id| (Origin::from(id), 1_u64 << 40)).collect();
-    let later_ms = cluster.nodes[0].service().local.now_ms() + 3_600_000;
-    let time = Timestamp::from_unix_ms(later_ms);
-    let generation = Some((Deadline::At(later_ms), time, dots[0].0));
+    let now_ms = cluster.nodes[0].service().local.now_ms();
+    let time = Timestamp::from_unix_ms(now_ms + 3_600_000);
+    let deadline = Deadline::At(now_ms.saturating_add_signed(lifetime_ms));
+    let generation = Some((deadline, time, dots[0].0));
     let empty_lists = [0_u8; 2];
     let bytes = codec::encode_versioned(4, &(dots, empty_lists, generation, time));
     URL_SAFE_NO_PAD
         .encode(bytes.expect("the version is small"))
         .into()
+}
+
+#[tokio::test]
+async fn an_edit_with_an_invented_version_leaves_its_stamp() {
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
+    let tokens = set_up(&cluster.nodes[0]).await;
+    let [_, ann, bob] = actors(&cluster.nodes[0], &tokens);
+    let original = json!({"status": "open", "hours": 1});
+    let edits = [
+        json!({"op": "patch", "patch": {"hours": null}}),
+        json!({"op": "patch", "patch": {"hours": 2}}),
+        // The value stays the same, but it goes when the invented deadline has passed.
+        json!({"op": "patch", "patch": {"hours": 1}}),
+        json!({"op": "patch", "patch": {"hours": null, "site": {"floor": 1}}}),
+        json!({"op": "put", "fields": {"status": "open"}}),
+    ];
+    let mut keys = Vec::new();
+    for lifetime_ms in [-1_000, 3_600_000] {
+        for mut edit in edits.clone() {
+            let key = format!("note{:02}", keys.len());
+            let path = format!("/v1/maps/{key}");
+            ann.call("PUT", &path, original.clone(), 201).await;
+            edit["version"] = invented_version(&cluster, lifetime_ms);
+            bob.merge(&key, 0, json!([edit])).await;
+            keys.push(key);
+        }
+    }
+    for wait in [Duration::ZERO, Duration::from_secs(2 * 3_600)] {
+        cluster.advance_clock(wait);
+        let mut changed = 0;
+        for key in &keys {
+            let entry = ann.entry(key).await;
+            let mut fields = entry["fields"].as_object().cloned().unwrap_or_default();
+            let editor = fields.remove("editor");
+            fields.remove("creator");
+            if !entry.is_null() && Value::from(fields) != original {
+                assert_eq!(editor, Some(json!("bob")), "{key} after {wait:?}: {entry}");
+                changed += 1;
+            }
+        }
+        assert!(changed > 0, "the node has accepted some edits");
+    }
 }
 
 #[tokio::test]
@@ -142,7 +185,7 @@ async fn no_requests_of_users_change_or_hide_a_read_only_field() {
                     Request::Offline(mut edit, source) => {
                         edit["version"] = match source {
                             Some(source) => users[source].entry(key).await["version"].clone(),
-                            None => invented_version(&cluster),
+                            None => invented_version(&cluster, 3_600_000),
                         };
                         let result = users[node].merge(key, 0, json!([edit])).await;
                         applied += usize::from(source.is_none() && result["status"] == "applied");

@@ -78,6 +78,7 @@ fn entries(store: &Store, prefix: &str) -> Option<Vec<String>> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_build_and_a_drop_continue_after_a_crash_at_each_step() -> TestResult {
     let directory = tempdir()?;
     let mut store = open(&directory.path().join("first"));

@@ -280,6 +280,7 @@ async fn compare_query_with_scan(node: &TestNode, rng: &mut Rng) -> TestResult {
 
 /// `INDEX_SEEDS=100` runs more histories.
 #[tokio::test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_query_equals_a_scan_after_merges_expiry_garbage_collection_and_rejoins() -> TestResult {
     for seed in 0..std::env::var("INDEX_SEEDS").map_or(Ok(1), |text| text.parse::<u64>())? {
         eprintln!("seed {seed}");

@@ -105,7 +105,7 @@ impl Side {
             store: uuid::Uuid::from_bytes(*self.view.1.as_bytes()),
             http: String::new(),
             peer: String::new(),
-            metered: false,
+            is_leaf: false,
             is_time_source: false,
             ephemeral: false,
             unix_ms: UNIX_MS,

@@ -112,14 +112,13 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "benches/system/age.py runs it"]
 async fn write_a_history() -> TestResult {
-    let Ok(directory) = std::env::var("HISTORY_DIRECTORY") else {
-        return Ok(());
-    };
+    let directory = std::env::var("HISTORY_DIRECTORY")?;
     let number = |name| std::env::var(name).unwrap_or_default().parse();
     write_history(directory.as_ref(), number("STARTS")?, number("CRASHES")?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_node_joins_an_old_cluster_and_serves_its_sessions_with_a_layout_too() -> TestResult {
     let site = TestCluster::new();
     write_history(&site.data("ann"), 70, 66_000).await?;

@@ -158,6 +158,7 @@ fn setting(name: &str, default: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn no_flipped_bit_is_served_or_reaches_a_healthy_node() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = joined(directory.path(), &["ann", "bob", "cat"]).await;

@@ -38,23 +38,22 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    /// Returns `None` if this machine allows no mounts.
-    pub(super) async fn new(isolation: Isolation, directory: &Path, mib: usize) -> Option<Self> {
+    pub(super) async fn new(isolation: Isolation, directory: &Path, mib: usize) -> Self {
         let mount = |node| SmallDisk::mount(&directory.join(format!("node{node}")), mib);
-        let disks = (0..MAX_NODES).map(mount).collect::<Option<_>>()?;
+        let disks = (0..MAX_NODES).map(mount).collect();
         let network = Network::start(directory).await;
         let mut ports = Vec::new();
         for node in 0..MAX_NODES {
             ports.push(Port::start(isolation, directory, node).await);
         }
-        Some(Self {
+        Self {
             nodes: BTreeMap::new(),
             ports,
             disks,
             network,
             directory: directory.to_owned(),
             errors: Vec::new(),
-        })
+        }
     }
 
     /// The addresses of all nodes, also of those that do not run.

@@ -91,7 +91,7 @@ pub(super) async fn check_forgeries(thief: &Thief<'_>, forgeries: &[Forgery], su
 /// The thief introduces itself as a hub, or with the name or an id of another node.
 pub(super) async fn check_hellos(thief: &Thief<'_>, victim: ReplicaId) {
     let changes: [&dyn Fn(&mut PeerInfo); 6] = [
-        &|hello| hello.metered = false,
+        &|hello| hello.is_leaf = false,
         &|hello| "away".clone_into(&mut hello.name),
         &|hello| hello.replica = victim,
         &|hello| hello.replica = ReplicaId::from_bytes(Uuid::now_v7().into_bytes()),

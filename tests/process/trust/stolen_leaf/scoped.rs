@@ -241,7 +241,7 @@ async fn check_writes(thief: &Thief<'_>) {
         let delta = CompactDelta {
             entities,
             vector: CompactVector::whole(&claimed),
-            stamp: 0,
+            change_count: 0,
             next: None,
             frontier: Some(CompactFrontier {
                 vector: CompactVector::whole(&frontier),
@@ -324,6 +324,7 @@ async fn check_http(office: &Office) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_thief_reads_and_changes_nothing_outside_the_scope() {
     let office = Office::start().await;
     let hub = &office.hub;

@@ -109,7 +109,7 @@ impl<'a> Thief<'a> {
             store: Uuid::from_bytes(*self.new_replica().as_bytes()),
             http: String::new(),
             peer: String::new(),
-            metered: leaf.is_some(),
+            is_leaf: leaf.is_some(),
             ..hub
         };
         Some((link, hello))

@@ -6,6 +6,7 @@
 import { uuid } from "../../util.js";
 import { openDatabase, setKeyOf } from "../database.js";
 import { indexedDbStorage } from "../storage/indexed_db.js";
+import { FULL_ACCESS } from "../synced_store.js";
 
 /** @typedef {{ role: string, collection: string | null, prefix: string | null, key: string | null }} Right */
 /** @typedef {{ name: string, rights: Right[] }} Identity A node's description of a token. */
@@ -49,7 +50,7 @@ function contains(right, { collection, prefix, key }) {
 /** Returns the keys that a token may read: all, while that is unknown. @param {Right[]} [rights] */
 export function readableKeys(rights) {
   if (!rights || rights.some(({ collection, prefix, key }) => !collection && !prefix && !key))
-    return { id: "", allows: () => true };
+    return FULL_ACCESS;
   const ranges = rights.map(({ collection, prefix, key }) =>
     JSON.stringify([collection, prefix, key]),
   );
@@ -58,6 +59,13 @@ export function readableKeys(rights) {
     allows: (/** @type {string} */ collection, /** @type {string} */ row) => {
       const key = collection === "sets" ? setKeyOf(row) : row;
       return rights.some((right) => contains(right, { collection, prefix: null, key }));
+    },
+    rangesIn: (/** @type {string} */ collection) => {
+      const here = rights.filter((right) => !right.collection || right.collection === collection);
+      return {
+        prefixes: here.flatMap(({ prefix, key }) => (key ? [] : (prefix ?? ""))),
+        keys: here.flatMap(({ key }) => key || []),
+      };
     },
   };
 }
@@ -93,7 +101,29 @@ export function openRegistry(name, storage = indexedDbStorage) {
  * @param {Identity | null} [identity] Null if no node has given one; absent if none was asked.
  * @returns {Promise<Assignment | undefined>}
  */
-export async function assignDatabase(name, token, identity, storage = indexedDbStorage) {
+export function assignDatabase(name, token, identity, storage = indexedDbStorage) {
+  return chooseDatabase(name, token, identity, storage, true);
+}
+
+/**
+ * Returns the database that the user of a token already has, and stores nothing about the token.
+ * @param {string} name
+ * @param {string} token
+ * @param {Identity} identity
+ */
+export async function findDatabase(name, token, identity) {
+  return (await chooseDatabase(name, token, identity, indexedDbStorage, false))?.database;
+}
+
+/**
+ * @param {string} name
+ * @param {string} token
+ * @param {Identity | null | undefined} identity
+ * @param {import("../storage/interface.js").CopyStorage} storage
+ * @param {boolean} storesToken
+ * @returns {Promise<Assignment | undefined>}
+ */
+async function chooseDatabase(name, token, identity, storage, storesToken) {
   const first = await openDatabase(name, storage);
   const [oldest] = await first
     .read(["edits"], ({ edits }) => edits.list({}, 1))
@@ -122,6 +152,8 @@ export async function assignDatabase(name, token, identity, storage = indexedDbS
     if (!subject && identity) account ??= all.find((other) => isSameUser(other, identity));
     const rights = identity?.rights;
     const mayInherit = !oldest || readableKeys(rights).allows(oldest.collection, oldest.key);
+    if (!storesToken)
+      return account ?? (isFirstFree && mayInherit ? { database: name } : undefined);
     account ??= { database: isFirstFree && mayInherit ? name : `${name} ${uuid()}`, tokens: [] };
     const tokens = [...account.tokens.filter((known) => known.id !== id), { id, rights }];
     accounts.put({

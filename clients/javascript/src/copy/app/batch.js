@@ -1,4 +1,4 @@
-// Collects the edits of `copy.batch`, which become one group.
+// Collects the edits of `copy.batch`, which are stored together.
 
 import { checkEdit } from "../edits.js";
 import { MAX_EDITS } from "../queue.js";

@@ -1,13 +1,14 @@
 // Typed records in a local copy. Each record is a map, so its fields merge one by one.
 
 import { GrapevineError } from "../../error.js";
-import { path } from "../../util.js";
-import { memberOf } from "../merge_patch.js";
-import { discard } from "../sync/pending.js";
+import { path, setBounded } from "../../util.js";
+import { isObject, memberOf } from "../merge_patch.js";
+import { discard, retry } from "../sync/pending.js";
+import { LiveField } from "./field.js";
 import { attachmentsOf, memberName } from "./files/attachment.js";
 import { deletion, Form, fieldsOf, formatReading, readingOf } from "./form.js";
 import { Indexes } from "./indexes.js";
-import { Live, report } from "./live.js";
+import { LiveQuery, report } from "./live.js";
 import { RecordCache } from "./record_cache.js";
 import { Selection } from "./selection.js";
 import { parseWhere } from "./where.js";
@@ -19,8 +20,9 @@ import { parseWhere } from "./where.js";
 
 /**
  * @template T
- * @typedef {T & { _id: string, _conflicts: number, _state: "saved" | "waiting" | "refused",
- *   _refusal?: Refusal }} Stored `_id` is the key without the prefix.
+ * @typedef {T & { _id: string, _conflicts: number, _updatedAt: string,
+ *   _state: "saved" | "waiting" | "refused", _refusal?: Refusal }} Stored `_id` is the key without
+ *   the prefix. `_updatedAt` is the time of the last write, in RFC 3339.
  */
 /**
  * @template T
@@ -31,6 +33,13 @@ import { parseWhere } from "./where.js";
  * @template T
  * @typedef {(keyof T & string) | `${keyof T & string}.${string}`} FieldPath A field, or a nested one
  *   such as `address.city`.
+ */
+/**
+ * @template T
+ * @template {string} P
+ * @typedef {P extends keyof T ? T[P] : P extends `${infer Name extends keyof T & string}.${infer Rest}`
+ *   ? FieldValue<NonNullable<T[Name]>, Rest> | (undefined extends T[Name] ? undefined : never)
+ *   : unknown} FieldValue The type at a path.
  */
 /**
  * @template T
@@ -59,6 +68,8 @@ export class Collection {
   #prefix;
   #cache;
   #indexes;
+  /** All inputs of one field share their typing, also one that replaces another. @type {Map<string, LiveField<any>>} */
+  #fields = new Map();
 
   /** @param {Session} session @param {string} prefix @internal */
   constructor(session, prefix) {
@@ -68,8 +79,17 @@ export class Collection {
     this.#indexes = new Indexes(session, prefix);
   }
 
-  /** @param {string} id @returns {Promise<Doc<T> | undefined>} */
+  /**
+   * If the copy lacks the record, this waits for the first download, unless a request fails.
+   * @param {string} id
+   * @returns {Promise<Doc<T> | undefined>}
+   */
   async get(id) {
+    return this.#session.find("maps", this.#key(id), () => this.#read(id));
+  }
+
+  /** @param {string} id */
+  async #read(id) {
     const [row] = await this.#cache.read([this.#key(id)]);
     return row && this.#doc(row);
   }
@@ -79,9 +99,7 @@ export class Collection {
     const conditions = parseWhere(query.where);
     const subset = this.#subset(conditions);
     if (!subset) await this.#cache.load();
-    const rows = subset
-      ? await this.#cache.read(this.#prefix, subset.readRows)
-      : [...this.#cache.rows.values()];
+    const rows = subset ? await this.#cache.readSubset(subset) : [...this.#cache.rows.values()];
     return new Selection(query, conditions).update([], rows).map((row) => this.#doc(row));
   }
 
@@ -98,7 +116,7 @@ export class Collection {
   /**
    * Like `list`, but it stays current. A record that has not changed stays the same object.
    * @param {Query<T>} [query]
-   * @returns {Live<readonly Doc<T>[]>}
+   * @returns {LiveQuery<readonly Doc<T>[]>}
    */
   query(query = {}) {
     const conditions = parseWhere(query.where);
@@ -122,8 +140,10 @@ export class Collection {
         const candidates = selection ? added : [...cache.rows.values()];
         selection ??= new Selection(query, conditions);
         const rows = selection.update(removed, candidates);
-        if (visible?.length === rows.length && visible.every((row, index) => row === rows[index]))
-          return;
+        const hasSameRows =
+          visible?.length === rows.length && visible.every((row, index) => row === rows[index]);
+        if (hasSameRows && live.isComplete === cache.isComplete) return;
+        live.isComplete = cache.isComplete;
         visible = rows;
         set(rows.map(docOf));
       };
@@ -135,7 +155,9 @@ export class Collection {
         if (subset) cache.close();
       };
     };
-    return new Live([], start, this.#session);
+    /** @type {LiveQuery<readonly Doc<T>[]>} */
+    const live = new LiveQuery([], start, this.#session);
+    return live;
   }
 
   /** Creates a record. Rejects with the kind `conflict` if the copy has it. @param {string} id @param {T} value */
@@ -177,16 +199,45 @@ export class Collection {
     return new Form(this.#session, record);
   }
 
+  /**
+   * Returns one field for an input, which saves each key press.
+   * @template {FieldPath<T>} P
+   * @param {Doc<T>} record Until the field has read the copy, it shows this record.
+   * @param {P} path
+   * @returns {LiveField<FieldValue<T, P>>}
+   */
+  field(record, path) {
+    const { key, database } = readingOf(record);
+    const id = JSON.stringify([database, key, path]);
+    const fields = this.#fields;
+    const query = /** @type {Query<T>} */ ({ where: { _id: record._id } });
+    const setInUse = (/** @type {boolean} */ isInUse) => {
+      if (isInUse && !fields.has(id)) setBounded(fields, id, field);
+      else if (!isInUse && fields.get(id) === field) fields.delete(id);
+    };
+    /** @type {LiveField<FieldValue<T, P>>} */
+    const field =
+      fields.get(id) ?? new LiveField(this.#session, this.query(query), record, path, setInUse);
+    setInUse(true);
+    return field;
+  }
+
   /** Deletes a record. Later values of other devices become conflicts. @param {Doc<T>} record */
   async delete(record) {
     return this.#session.write([deletion(record)]);
   }
 
-  /** Drops the pending change of a record, with its groups. @param {string} id */
-  async discard(id) {
+  /**
+   * Drops the change of a record that waits or was refused, as `copy.discard` does.
+   * @param {string} id
+   * @param {{ with?: readonly string[] }} [options] Whole keys, with their prefix.
+   */
+  async discard(id, options) {
     const store = await this.#session.ready;
-    for (const change of await store.pending({ collection: "maps", key: this.#key(id) }))
-      await this.#session.changeQueue((tables) => discard(tables, change));
+    const changes = await store.queuedChanges({ collection: "maps", key: this.#key(id) });
+    // A revocation that only waits must not go with a refused title.
+    for (const change of changes.filter(({ edits, refusal }) => refusal || !edits[0].members))
+      await this.#session.changeQueue((tables) => discard(tables, change, options?.with));
   }
 
   /**
@@ -194,11 +245,11 @@ export class Collection {
    * of this device.
    * @param {string} id
    * @param {keyof T & string} field An object with the attachments by their ids.
-   * @param {Blob} blob
-   * @param {{ name?: string }} [options] The default is the name of a `File`.
+   * @param {Blob | Uint8Array} content
+   * @param {{ name?: string, type?: string }} [options] The defaults are those of a `File`.
    * @returns {Promise<Attachment>}
    */
-  async attach(id, field, blob, { name } = {}) {
+  async attach(id, field, content, options = {}) {
     const target = { collection: "maps", key: this.#key(id) };
     const store = await this.#session.writableStore();
     const { database } = this.#session;
@@ -210,7 +261,7 @@ export class Collection {
       throw new GrapevineError(`the record ${target.key} is deleted or not in the copy`, {
         kind: "not-found",
       });
-    return this.#session.files.attach(target.key, blob, name, (attachment, sideWrite) => {
+    return this.#session.files.attach(target.key, content, options, (attachment, sideWrite) => {
       const patch = { [field]: { [memberName(attachment)]: attachment } };
       return this.#session.write([{ edit: { ...target, op: "patch", patch }, read, database }], {
         sideWrite,
@@ -225,7 +276,7 @@ export class Collection {
    * @param {Attachment} attachment
    */
   async detach(id, field, attachment) {
-    const record = await this.get(id);
+    const record = await this.#read(id);
     const members = Object.entries(memberOf(record, field) ?? {})
       .filter(([, value]) => memberOf(value, "file") === attachment.file)
       .map(([member]) => member);
@@ -296,22 +347,43 @@ export class Collection {
     return conflicts;
   }
 
-  /** Keeps one value of a conflict. @param {DocConflict} conflict @param {"shown" | "other"} keep */
-  async resolve({ id, conflictId }, keep) {
+  /**
+   * Keeps one value of a conflict. A value cannot return alone if its record, or the object around
+   * it, is deleted. If this device has set that record aside, all of it returns.
+   * @param {DocConflict} conflict
+   * @param {"shown" | "other"} keep
+   */
+  async resolve({ id, conflictId, path }, keep) {
     if (keep !== "shown" && keep !== "other")
       throw new TypeError('keep must be "shown" or "other"');
     const { maps } = this.#session.client;
-    await maps[keep === "other" ? "choose" : "dismiss"](this.#key(id), conflictId);
+    const key = this.#key(id);
+    if (keep === "shown") await maps.dismiss(key, conflictId);
+    else if (isObject(path.slice(0, -1).reduce(memberOf, await maps.get(key))))
+      await maps.choose(key, conflictId);
+    else await this.#retryDeleted(key);
     await this.#session.sync();
   }
 
+  /** @param {string} key */
+  async #retryDeleted(key) {
+    const pending = await (await this.#session.ready).pending();
+    const change = pending.find((other) => other.key === key && other.refusal?.kind === "deleted");
+    const message = `${key} or the object with this value is deleted: save it again as a whole`;
+    if (!change) throw new GrapevineError(message, { kind: "not-found" });
+    await this.#session.changeQueue((tables) => retry(tables, change));
+  }
+
   /**
-   * Returns nothing if no index serves the filter, or if all records are in memory anyway.
+   * Returns nothing if neither an id nor an index serves the filter, or if all records are in memory anyway.
    * @param {Condition[]} conditions
    * @returns {Subset | undefined}
    */
   #subset(conditions) {
-    if (this.#cache.isLoaded || this.#indexes.pathFor(conditions) === undefined) return undefined;
+    if (this.#cache.isLoaded) return undefined;
+    const id = conditions.find(({ path, operator }) => path === "_id" && operator === "eq");
+    if (id) return { conditions, key: this.#prefix + id.value };
+    if (this.#indexes.pathFor(conditions) === undefined) return undefined;
     return {
       conditions,
       readRows: (tables, waiting) => this.#indexes.candidates(tables, conditions, waiting),
@@ -326,13 +398,14 @@ export class Collection {
 
   /** Hands a row to the application, as a deep copy. @param {Row} row */
   #doc({ key, value: { version, versions, fields }, database, view }) {
-    const { _id, _conflicts, _state, _refusal } = view;
+    const { _id, _conflicts, _updatedAt, _state, _refusal } = view;
     const _version = formatReading({ key, database, read: { version, versions, fields } });
     const record = {
       ...fieldsOf(readingOf({ _version }).read.fields),
       _id,
       _version,
       _conflicts,
+      _updatedAt,
       _state,
     };
     return /** @type {Doc<T>} */ (_refusal ? { ...record, _refusal } : record);

@@ -34,7 +34,7 @@ export function deletion(record) {
 /** Leaves out what a reading adds to a record. @param {unknown} record @internal */
 export function fieldsOf(record) {
   if (!isObject(record)) throw new TypeError("the fields of a record must be an object");
-  const { _id, _version, _conflicts, _state, _refusal, ...fields } = record;
+  const { _id, _version, _conflicts, _updatedAt, _state, _refusal, ...fields } = record;
   return fields;
 }
 
@@ -86,7 +86,7 @@ export class Form {
 
   /** A copy of the fields as this form has read them, or last saved them. */
   get value() {
-    return /** @type {T} */ (structuredClone(this.#reading.read.fields));
+    return /** @type {T} */ (readJson(formatJson(this.#reading.read.fields)));
   }
 
   /**
@@ -94,10 +94,11 @@ export class Form {
    * that somebody else has written since the reading gives a conflict. Resolves when the change is
    * on the disk of this device.
    * @param {Changes<T>} changes
+   * @param {{ delayMs?: number }} [options] The copy waits this long for more saves before it sends.
    * @returns {Promise<void>}
    */
-  async save(changes) {
-    return Form.saveAll(this.#session, [Form.prepare(this, changes)]);
+  async save(changes, { delayMs } = {}) {
+    return Form.saveAll(this.#session, [Form.prepare(this, changes)], delayMs);
   }
 
   /** @template {object} R @param {Form<R>} form @param {unknown} changes @returns {FormSave} @internal */
@@ -108,8 +109,8 @@ export class Form {
     };
   }
 
-  /** Stores saves and other edits together. @param {Session} session @param {(FormSave | RecordEdit)[]} steps @internal */
-  static saveAll(session, steps) {
+  /** Stores saves and other edits together. @param {Session} session @param {(FormSave | RecordEdit)[]} steps @param {number} [delayMs] @internal */
+  static saveAll(session, steps, delayMs) {
     const forms = steps.flatMap((step) => ("form" in step ? [step.form] : []));
     const saving = Promise.allSettled(forms.map((form) => form.#lastSave)).then(async () => {
       /** @type {Map<Form<object>, Reading>} */
@@ -126,7 +127,7 @@ export class Form {
         });
         return [{ edit: { collection: "maps", key, op: "patch", patch }, read, database }];
       });
-      await session.write(edits);
+      await session.write(edits, { delayMs });
       for (const [form, reading] of readings) form.#reading = reading;
     });
     for (const form of forms) form.#lastSave = saving;

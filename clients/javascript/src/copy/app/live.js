@@ -56,6 +56,11 @@ export class Live {
     };
   };
 
+  /** For a value that also changes without a subscriber. @protected @param {V} value @internal */
+  publish(value) {
+    this.#set(value);
+  }
+
   /** @param {V} value */
   #set(value) {
     if (this.isLoaded && value === this.#value && this.#database === this.#session?.database)
@@ -66,6 +71,16 @@ export class Live {
     for (const subscriber of [...this.#subscribers])
       if (this.#subscribers.has(subscriber)) subscriber();
   }
+}
+
+/**
+ * The result of a query.
+ * @template V
+ * @extends {Live<V>}
+ */
+export class LiveQuery extends Live {
+  /** False until the first download has ended. Until then, records may be missing. */
+  isComplete = false;
 }
 
 /** @param {string} key @param {number} by It may be negative. */
@@ -80,15 +95,20 @@ export function countEdit(key, by) {
 export class LiveCounter extends Live {
   #session;
   #key;
+  #read;
 
   /** @param {Session} session @param {string} key @internal */
   constructor(session, key) {
+    const read = async () => (await session.ready).get("counters", key);
     /** @param {(value: number | bigint) => void} set */
     const start = (set) => {
       /** @param {CopyChange[]} [changes] */
       const observer = (changes) => {
         if (!changes || changes.some((row) => row.collection === "counters" && row.key === key))
-          this.get().then(set, (error) => session.isStopped || report(error));
+          read().then(
+            (counter) => set(counter?.value ?? 0),
+            (error) => session.isStopped || report(error),
+          );
       };
       session.observers.add(observer);
       observer();
@@ -97,11 +117,12 @@ export class LiveCounter extends Live {
     super(0, start, session);
     this.#session = session;
     this.#key = key;
+    this.#read = read;
   }
 
   /** Returns 0 if nobody has counted yet. @returns {Promise<number | bigint>} */
   async get() {
-    return (await (await this.#session.ready).get("counters", this.#key))?.value ?? 0;
+    return (await this.#session.find("counters", this.#key, this.#read))?.value ?? 0;
   }
 
   /** `by` is a whole number, and may be negative. */

@@ -3,14 +3,16 @@
 // This folder has the parts for applications: users, typed records and live queries. The web page
 // uses only `SyncedStore` and `accounts.js`, because it reloads for each user.
 
-import { discard, forget, resend, retry } from "../sync/pending.js";
+import { checkPlatform } from "../../platform.js";
+import { discard, retry } from "../sync/pending.js";
 import { runBatch } from "./batch.js";
 import { Collection } from "./collection.js";
 import { Live, LiveCounter } from "./live.js";
 import { Session } from "./session.js";
+import { guardOf, liveMembers, share } from "./sharing.js";
 
 /** @import { Grapevine } from "../../grapevine.js" */
-/** @import { PendingChange, ReadValue } from "../../types.js" */
+/** @import { FolderState, PendingChange, ReadValue } from "../../types.js" */
 /** @import { Attachment, CopyOptions, CopyState, CopyValue, Edit } from "../../types.js" */
 
 /**
@@ -32,6 +34,8 @@ export class LocalCopy extends EventTarget {
   #counters = new Map();
   /** @type {Live<CopyState> | undefined} */
   #status;
+  /** A collection in one of these folders is no mistake, even before `follow` has resolved. @type {Set<string>} */
+  #namedFolders = new Set();
 
   /**
    * Opens a copy, and keeps it synchronized until it is closed.
@@ -39,6 +43,7 @@ export class LocalCopy extends EventTarget {
    * @param {CopyOptions} [options]
    */
   static async open(client, options = {}) {
+    checkPlatform();
     const { storage = globalThis.indexedDB } = options;
     if (typeof storage?.open !== "function" || "prepare" in storage)
       throw new TypeError(
@@ -108,10 +113,55 @@ export class LocalCopy extends EventTarget {
     return counter;
   }
 
+  /**
+   * Lets others use one of the user's folders. Like any edit, it works without a network.
+   * @param {string} prefix The folder, such as `users/ann/boards/7/`.
+   * @param {string} member A claim of their JWT and its value, such as `email:bob@example.org`.
+   * @param {"read" | "write" | "none"} role `none` revokes a share.
+   */
+  async share(prefix, member, role) {
+    this.#checkCopied("maps", guardOf(prefix));
+    return share(this.#session, guardOf(prefix), member, role);
+  }
+
+  /** Returns the members of one of the user's folders, as a live value. @param {string} prefix */
+  members(prefix) {
+    return liveMembers(this.#session, guardOf(prefix));
+  }
+
+  /**
+   * Copies a folder that somebody shares with the user, until `unfollow`. Resolves with `folder`
+   * when the device has noted that, and does not wait for the download.
+   * @param {string} prefix
+   */
+  async follow(prefix) {
+    const folder = this.folder(prefix);
+    await (await this.#session.writableStore()).folders?.follow(prefix);
+    return folder;
+  }
+
+  /** Removes a folder from the device. Its pending changes stay. @param {string} prefix */
+  async unfollow(prefix) {
+    await (await this.#session.ready).folders?.unfollow(prefix);
+    await this.#session.settle();
+  }
+
+  /**
+   * Returns the state of a folder as a live value. It is undefined unless the copy follows it.
+   * @param {string} prefix
+   * @returns {Live<FolderState | undefined>}
+   */
+  folder(prefix) {
+    guardOf(prefix);
+    this.#namedFolders.add(prefix);
+    const read = () => this.state.folders[prefix];
+    return new Live(read(), (set) => this.status.subscribe(() => set(read())));
+  }
+
   /** @param {string} collection @param {string} start */
   #checkCopied(collection, start) {
     const { collections = [collection], prefix = "" } = this.#options;
-    const overlaps = [prefix]
+    const overlaps = [prefix, ...this.#namedFolders, ...Object.keys(this.state.folders)]
       .flat()
       .some((ours) => start.startsWith(ours) || ours.startsWith(start));
     if (!overlaps || !collections.includes(collection))
@@ -119,14 +169,16 @@ export class LocalCopy extends EventTarget {
   }
 
   /**
-   * Returns an entity, with the edits that wait. A set has its `members`.
+   * Returns an entity, with the edits that wait. A set has its `members`. If the copy lacks it, this
+   * waits for the first download, unless a request fails.
    * @template {string} C
    * @param {C} collection
    * @param {string} key
    * @returns {Promise<CopyValue<C> | undefined>}
    */
   async get(collection, key) {
-    return (await this.#session.ready).get(collection, key);
+    const read = async () => (await this.#session.ready).get(collection, key);
+    return this.#session.find(collection, key, read);
   }
 
   /**
@@ -150,7 +202,7 @@ export class LocalCopy extends EventTarget {
   }
 
   /**
-   * Stores up to 1,000 edits as a group: this device, and later a node, takes all of them or none.
+   * Stores up to 1,000 edits together: this device, and later a node, takes all of them or none.
    * If `build` throws, nothing is stored. Reads do not see the edits until this resolves.
    * @param {(batch: import("./batch.js").Batch) => unknown} build It may be asynchronous.
    * @returns {Promise<void>}
@@ -169,34 +221,24 @@ export class LocalCopy extends EventTarget {
     return (await this.#session.ready).keep(collection, key, value);
   }
 
-  /** Returns the changes that wait or were refused, also those of records that are not visible. */
+  /** Returns all work that no node shows: the changes that wait, were refused or are set aside. */
   async pending() {
     return (await this.#session.ready).pending();
   }
 
-  /** Drops a pending change, with its groups. @param {PendingChange} change */
-  discard(change) {
-    return this.#session.changeQueue((tables) => discard(tables, change));
+  /**
+   * Drops a pending change, and the whole batches in which it is. If those have other records, it
+   * rejects with the kind `in-batch` and their `keys`, unless `with` names all of them.
+   * @param {PendingChange} change
+   * @param {{ with?: readonly string[] }} [options]
+   */
+  discard(change, options) {
+    return this.#session.changeQueue((tables) => discard(tables, change, options?.with));
   }
 
-  /** Sends a refused change again, also one that the copy does not repeat. @param {PendingChange} change */
+  /** Sends a change that was refused or is set aside. @param {PendingChange} change */
   retry(change) {
     return this.#session.changeQueue((tables) => retry(tables, change));
-  }
-
-  /** Returns the records that the cluster has lost, or has in an older state. */
-  async setAside() {
-    return (await this.#session.ready).setAside();
-  }
-
-  /** Sends a record that was set aside. @param {number} seq */
-  resend(seq) {
-    return this.#session.changeQueue((tables) => resend(tables, seq));
-  }
-
-  /** Drops a record that was set aside. @param {number} seq */
-  forget(seq) {
-    return this.#session.changeQueue((tables) => forget(tables, seq));
   }
 
   /** Returns the files that wait, are uploading, or were refused. */
@@ -209,7 +251,7 @@ export class LocalCopy extends EventTarget {
     return (await this.#session.files.current()).discard(attachment);
   }
 
-  /** Discards all pending changes, all that is set aside, and all unsent files. */
+  /** Discards all pending changes and all unsent files. */
   async discardAll() {
     const [store, files] = await Promise.all([this.#session.ready, this.#session.files.current()]);
     await store.discardAll();

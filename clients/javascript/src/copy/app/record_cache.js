@@ -10,7 +10,7 @@ import { matches } from "./where.js";
 /** @import { Session } from "./session.js" */
 /** @import { Condition } from "./where.js" */
 
-/** @typedef {{ conditions: Condition[], readRows?: RowReader }} Subset */
+/** @typedef {{ conditions: Condition[], key?: string, readRows?: RowReader }} Subset */
 
 /**
  * @typedef {object} Row It never changes: a new row replaces it.
@@ -29,6 +29,10 @@ export class RecordCache {
   /** @type {Map<string, Row>} */
   rows = new Map();
   isLoaded = false;
+  /** True if the rows include the whole first download. */
+  isComplete = false;
+  /** The value of `isComplete` after all updates that have begun. */
+  #willBeComplete = false;
   /** @type {Set<(removed: Row[], added: Row[]) => void>} */
   observers = new Set();
 
@@ -47,12 +51,16 @@ export class RecordCache {
     // A new query must not show the last user's rows while those of the next are read.
     const [first] = this.rows.values();
     if (first && first.database !== this.#session.database) this.isLoaded = false;
-    const ours = changes?.filter(
-      ({ collection, key }) => collection === "maps" && key.startsWith(this.#prefix),
-    );
-    if (ours?.length !== 0)
+    const isOurs = (/** @type {string} */ key) =>
+      this.#subset.key ? key === this.#subset.key : key.startsWith(this.#prefix);
+    const ours = changes?.filter(({ collection, key }) => collection === "maps" && isOurs(key));
+    if (ours?.length !== 0 || this.#isStoreComplete !== this.#willBeComplete)
       this.#enqueue(ours).catch((error) => this.#session.isStopped || report(error));
   };
+
+  get #isStoreComplete() {
+    return Boolean(this.#session.store?.isComplete("maps", this.#subset.key ?? this.#prefix));
+  }
 
   close() {
     this.#session.observers.delete(this.#onChanges);
@@ -68,6 +76,11 @@ export class RecordCache {
   /** Waits for the updates that have begun. Their errors are reported elsewhere. */
   async settle() {
     await this.#updates?.catch(() => {});
+  }
+
+  /** Returns at least the rows of a subset. @param {Subset} subset */
+  readSubset({ key, readRows }) {
+    return this.read(key ? [key] : this.#prefix, readRows);
   }
 
   /**
@@ -95,6 +108,7 @@ export class RecordCache {
       ...value.fields,
       _id: key.slice(this.#prefix.length),
       _conflicts: value.conflicts,
+      _updatedAt: value.updated_at,
       _state: pending?.state ?? "saved",
       _refusal: pending?.refusal,
     };
@@ -104,25 +118,31 @@ export class RecordCache {
   /** @param {CopyChange[]} [changes] */
   #enqueue(changes) {
     const { database } = this.#session;
+    const isComplete = this.#isStoreComplete;
+    this.#willBeComplete = isComplete;
     const reload = async () =>
-      this.#replace([...this.rows.keys()], await this.read(this.#prefix, this.#subset.readRows));
+      this.#replace([...this.rows.keys()], await this.readSubset(this.#subset), isComplete);
     const update = async () => {
       if (!changes || database !== this.#session.database) return reload();
       const keys = [...new Set(changes.map(({ key }) => key))];
       if (changes.some(({ current }) => !current))
-        return this.#replace(keys, await this.read(keys));
+        return this.#replace(keys, await this.read(keys), isComplete);
       const latest = new Map(changes.map(({ key, current }) => [key, current]));
       const rows = [...latest].flatMap(([key, current]) =>
         current?.value ? this.#row(key, /** @type {MapEntry} */ (current.value), database) : [],
       );
-      this.#replace(keys, rows);
+      this.#replace(keys, rows, isComplete);
     };
     this.#updates = this.#updates?.then(update, reload) ?? reload();
     return this.#updates;
   }
 
-  /** @param {string[]} keys The keys that were read. @param {Row[]} rows The rows that exist. */
-  #replace(keys, rows) {
+  /**
+   * @param {string[]} keys The keys that were read.
+   * @param {Row[]} rows The rows that exist.
+   * @param {boolean} isComplete
+   */
+  #replace(keys, rows, isComplete) {
     const stale = new Set(keys);
     const added = [];
     for (const row of rows) {
@@ -140,8 +160,10 @@ export class RecordCache {
     const removed = [...stale].flatMap((key) => this.rows.get(key) ?? []);
     for (const { key } of removed) this.rows.delete(key);
     for (const row of added) this.rows.set(row.key, row);
-    if (this.isLoaded && removed.length + added.length === 0) return;
+    const hasChanged = removed.length + added.length > 0 || isComplete !== this.isComplete;
+    if (this.isLoaded && !hasChanged) return;
     this.isLoaded = true;
+    this.isComplete = isComplete;
     for (const observer of [...this.observers]) observer(removed, added);
   }
 }

@@ -2,7 +2,7 @@
 
 import { valueAt } from "../rows.js";
 import { report } from "./live.js";
-import { compareValues, matches } from "./where.js";
+import { compareValues, matches, parseWhere } from "./where.js";
 
 /** @import { Query, Stored } from "./collection.js" */
 /** @import { Row } from "./record_cache.js" */
@@ -40,6 +40,20 @@ export class Selection {
     this.#compare = (/** @type {Row} */ one, /** @type {Row} */ other) =>
       sign * (compare(record(one), record(other)) || (one.key < other.key ? -1 : 1));
     this.#limit = limit;
+  }
+
+  /**
+   * Applies a query to records that were already read.
+   * @template R
+   * @template {Stored<R>} D
+   * @param {readonly D[]} records
+   * @param {Query<R>} query
+   */
+  static of(records, query) {
+    const rows = /** @type {any[]} */ (records.map((view) => ({ key: view._id, view })));
+    return new Selection(query, parseWhere(query.where))
+      .update([], rows)
+      .map(({ view }) => /** @type {D} */ (view));
   }
 
   /**

@@ -13,13 +13,15 @@ import { ALL_RIGHTS, assignDatabase, openRegistry, readableKeys } from "./accoun
 import { CopyFilter } from "./copy_filter.js";
 import { FileStore } from "./files/file_store.js";
 import { Files } from "./files/files.js";
+import { Folders } from "./folders.js";
 import { removeForbidden } from "./rights.js";
-import { guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
+import { clearedError, guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
 
 /** @import { Grapevine } from "../../grapevine.js" */
 /** @import { CopyChange, CopyOptions } from "../../types.js" */
 /** @import { Database } from "../database.js" */
 /** @import { Assignment, Identity } from "./accounts.js" */
+/** @import { FolderContext } from "./folders.js" */
 
 /**
  * @typedef {import("../sync/enqueue.js").NewEdit & { database?: string }} RecordEdit `database` is the one
@@ -49,6 +51,12 @@ export class Session {
   #isFollowing = false;
   /** True from a sign-out in this tab until the next token. */
   #awaitsToken = false;
+  /** When the browser last cleared the storage. @type {string | undefined} */
+  #clearedAt;
+  /** True from then until the next token. */
+  #isCleared = false;
+  /** Ends when the token function has responded after that. @type {Promise<void> | undefined} */
+  #recovery;
   /** The token of `store`. */
   #token = "";
   /** @type {Promise<SyncedStore>} */
@@ -62,11 +70,19 @@ export class Session {
   /** The caches behind the live queries. @type {Set<{ settle: () => Promise<void> }>} */
   caches = new Set();
 
+  /** The key presses that are on their way to the disk. @type {Set<Promise<unknown>>} */
+  #saves = new Set();
+
   /** @param {Grapevine} client @param {CopyOptions} options @param {EventTarget} target */
   constructor(client, options, target) {
     this.client = client;
     const filter = new CopyFilter(options.where);
-    this.#options = { ...options, filter, loadSync: async () => sync };
+    this.#options = {
+      ...options,
+      filter,
+      loadSync: async () => sync,
+      createFolders: (/** @type {FolderContext} */ context) => new Folders(context, this.files),
+    };
     this.#target = target;
     /** @type {Files} */
     this.files = new Files(this, options);
@@ -81,7 +97,20 @@ export class Session {
     return this.#closing.signal.aborted;
   }
 
+  /** Lets `close` and `clear` wait for a save. @param {Promise<unknown>} save */
+  noteSave(save) {
+    const remove = () => this.#saves.delete(ending);
+    /** @type {Promise<unknown>} */
+    const ending = save.then(remove, remove);
+    this.#saves.add(ending);
+  }
+
   close() {
+    if (this.#saves.size) return void Promise.all(this.#saves).then(() => this.#close());
+    this.#close();
+  }
+
+  #close() {
     this.#closing.abort();
     const close = () => {
       this.store?.close();
@@ -94,6 +123,13 @@ export class Session {
 
   /** Signs the last user out, in all tabs. @param {"clear" | "delete"} action */
   async signOut(action) {
+    if (action === "clear" && this.#saves.size) {
+      const { database } = this;
+      await Promise.all(this.#saves);
+      await this.ready;
+      if (database !== this.database)
+        throw new Error("await clear() before the next user signs in");
+    }
     this.#awaitsToken = true;
     /** @type {Promise<void> | undefined} */
     let removal;
@@ -121,6 +157,10 @@ export class Session {
   /** Returns the store, or throws if nobody could send an edit that is made now. */
   async writableStore() {
     const store = await this.ready;
+    if (this.#isCleared) {
+      this.client.renewToken().catch(console.error);
+      throw clearedError();
+    }
     const { error, complete } = store.state;
     const needsToken =
       !this.database || error?.status === 401 || (this.client.hasTokenFunction && !complete.length);
@@ -146,6 +186,30 @@ export class Session {
     await this.settle();
   }
 
+  /**
+   * Returns the result of `read`. If that finds nothing, it tries again after the first download.
+   * @template T
+   * @param {string} collection
+   * @param {string} key
+   * @param {() => Promise<T | undefined>} read
+   */
+  async find(collection, key, read) {
+    const found = await read();
+    if (found !== undefined) return found;
+    await this.whenDownloaded(collection, key);
+    return read();
+  }
+
+  /** See `SyncedStore.whenDownloaded`. @param {string} collection @param {string} prefix */
+  async whenDownloaded(collection, prefix) {
+    await this.#recovery;
+    // A new token replaces the store, and the next one has its own first download.
+    for (let ready; ready !== this.ready; ) {
+      ready = this.ready;
+      await (await ready).whenDownloaded(collection, prefix);
+    }
+  }
+
   /** Waits until the live queries have all changes so far. */
   async settle() {
     await Promise.all([...this.caches].map((cache) => cache.settle()));
@@ -153,6 +217,7 @@ export class Session {
 
   async sync() {
     this.files.retry();
+    if (this.#isCleared) await this.client.renewToken();
     for (let ready; ready !== this.ready; ) {
       ready = this.ready;
       await (await ready).sync();
@@ -162,12 +227,30 @@ export class Session {
 
   /** A token from the application ends a sign-out. */
   #onToken() {
+    // After a garbage collection, Node 20 may keep a listener although its signal is aborted.
+    if (this.isStopped) return;
     const isFollower = this.#isFollowing;
     this.#awaitsToken &&= isFollower;
+    this.#isCleared = false;
     this.#reopen(isFollower, () => {
       const hasNoUser = !this.database || this.#signIn?.mark === null;
       if (this.#signIn && hasNoUser && !isFollower) this.#signIn.mark = undefined;
     });
+  }
+
+  /**
+   * The list of accounts is gone. No copy deletes it, so the browser has cleared the storage. That
+   * may be a sign-out, so the token in memory must not download the data again.
+   */
+  async #onCleared() {
+    this.#registry = undefined;
+    if (this.isStopped || this.#awaitsToken) return;
+    this.#awaitsToken = true;
+    this.#isCleared = true;
+    this.#clearedAt = new Date().toISOString();
+    await this.#reopen(true);
+    if (this.client.hasTokenFunction) await this.client.renewToken();
+    else if (!this.client.token) this.#onToken();
   }
 
   /**
@@ -209,8 +292,9 @@ export class Session {
     const { name = "grapevine", storage } = this.#options;
     /** @type {Identity | null | undefined} */
     let identity;
-    let assignment = await assignDatabase(name, token, identity, storage);
-    if (!assignment && token) {
+    const isCleared = this.#isCleared;
+    let assignment = isCleared ? undefined : await assignDatabase(name, token, identity, storage);
+    if (!assignment && token && !isCleared) {
       // `verify` asks again, and reports the error.
       const timeout = AbortSignal.timeout(IDENTIFY_TIMEOUT_MS);
       identity = await this.#identify(token, timeout).catch(() => null);
@@ -218,6 +302,9 @@ export class Session {
     }
     this.#registry ??= Object.assign(await openRegistry(name, storage), {
       onMessage: (/** @type {any} */ data) => this.#follow(data).catch(console.error),
+      onClose: () => {
+        this.#recovery = this.#onCleared().catch(console.error);
+      },
     });
     const readable = readableKeys(assignment?.rights);
     const own = assignment && (await this.#openSignedIn(assignment, isFollower));
@@ -239,7 +326,10 @@ export class Session {
     /** @type {SyncedStore} */
     const store = new SyncedStore(this.client, database, this.#options, { ...readable, verify });
     if (own) this.#guard(own);
-    if (token !== this.client.token || this.isStopped || (assignment && !own)) store.stop();
+    const isOutdated = token !== this.client.token || isCleared || this.#isCleared;
+    if (isOutdated || this.isStopped || (assignment && !own)) store.stop();
+    if (this.#clearedAt)
+      store.setState({ clearedAt: this.#clearedAt, error: isCleared ? clearedError() : undefined });
     this.database = current;
     this.#token = token;
     this.#replaceStore(store);
@@ -292,8 +382,10 @@ export class Session {
       store.addEventListener(name, (event) => {
         const { detail } = /** @type {CustomEvent} */ (event);
         if (store !== this.store) return;
-        if (name === "rows") notify(detail ?? undefined);
-        else this.#target.dispatchEvent(new CustomEvent(name, { detail }));
+        if (name === "rows") return notify(detail ?? undefined);
+        // No row has changed, but a query may have become complete.
+        if (name === "state") notify([]);
+        this.#target.dispatchEvent(new CustomEvent(name, { detail }));
       });
     notify(undefined);
   }

@@ -12,6 +12,12 @@ export function signedOutError() {
   return new GrapevineError(message, { kind: "signed-out" });
 }
 
+export function clearedError() {
+  const message =
+    "the browser has cleared the local copy, with its unsent edits: give the client an access token";
+  return new GrapevineError(message, { kind: "storage-cleared" });
+}
+
 /** @param {Database} database @returns {Promise<string>} */
 export async function readMark(database) {
   return (await database.read(["meta"], ({ meta }) => meta.get("cleared"))) ?? "";

@@ -26,10 +26,13 @@ export const indexedDbStorage = {
       },
     };
     channel.onmessage = ({ data }) => database.onMessage?.(data ?? undefined);
-    connection.onversionchange = () => {
+    const onClose = () => {
       database.close();
       database.onClose?.();
     };
+    connection.onversionchange = onClose;
+    // The browser closes a connection by force, for example when it clears the data of the site.
+    connection.onclose = onClose;
     return database;
   },
 };

@@ -63,7 +63,7 @@
  * @property {(message?: unknown) => void} broadcast Calls `onMessage` wherever else the database is
  *   open. A process that has missed some messages gets one call without a message.
  * @property {(message?: unknown) => void} [onMessage]
- * @property {() => void} [onClose] Is called when somebody else deletes or upgrades the database.
+ * @property {() => void} [onClose] Is called when somebody else deletes, clears or upgrades it.
  * @property {() => void} close Transactions that have begun still finish.
  * @property {() => Promise<void>} delete Closes the database, and deletes it.
  */
@@ -80,6 +80,12 @@
  * returns an array with an object for each row.
  * @typedef {{ all(...values: SqliteValue[]): unknown, run(...values: SqliteValue[]): unknown }}
  *   SqliteStatement
+ */
+
+/**
+ * A database of `expo-sqlite`.
+ * @typedef {Record<"getAllAsync" | "runAsync", (sql: string, values: SqliteValue[]) => unknown>}
+ *   ExpoDatabase
  */
 
 /**

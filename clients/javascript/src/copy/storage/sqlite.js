@@ -8,11 +8,13 @@ import { uuid } from "../../util.js";
 import { SqliteConnection } from "./sqlite_connection.js";
 import { createTable, dropTable, openTable } from "./sqlite_table.js";
 
-/** @import { CopyStorage, Schema, SqliteDriver, Transaction } from "./interface.js" */
+/** @import { CopyStorage, ExpoDatabase, Schema, SqliteDriver, Transaction } from "./interface.js" */
 /** @import { Execute } from "./sqlite_connection.js" */
 
 const POLL_PERIOD_MS = 250;
 const MAX_BROADCASTS = 100;
+/** A list with more items is probably a page of a download. */
+const MAX_RETAINED_ITEMS = 100;
 const BROADCASTS = { keyPath: "seq", autoIncrement: true };
 const CREATE_CATALOG = `CREATE TABLE IF NOT EXISTS grapevine (
   id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, version INTEGER DEFAULT 0,
@@ -31,19 +33,20 @@ class SqliteFile {
   }
 }
 
-/** All users of a driver must share one queue. @type {WeakMap<SqliteDriver, SqliteFile>} */
+/** All users of a driver must share one queue. @type {WeakMap<object, SqliteFile>} */
 const files = new WeakMap();
 
 /**
  * Returns a `storage` for `LocalCopy.open`. Several copies and processes can share the file.
- * @param {SqliteDriver} driver An open connection. Run no statements of your own on it.
+ * @param {SqliteDriver | ExpoDatabase} database An open connection. Run no statements of your own on it.
  * @returns {CopyStorage}
  */
-export function sqliteStorage(driver) {
+export function sqliteStorage(database) {
+  const driver = isExpo(database) ? expoDriver(database) : database;
   if (typeof driver?.prepare !== "function")
     throw new TypeError('sqliteStorage needs an open database, such as new Database("copy.db")');
-  const file = files.get(driver) ?? new SqliteFile(driver);
-  files.set(driver, file);
+  const file = files.get(database) ?? new SqliteFile(driver);
+  files.set(database, file);
   return {
     async open(name, { tables, ...versions }) {
       const schema = { ...versions, tables: { ...tables, broadcasts: BROADCASTS } };
@@ -54,6 +57,17 @@ export function sqliteStorage(driver) {
     },
   };
 }
+
+/** @param {unknown} database @returns {database is ExpoDatabase} */
+const isExpo = (database) => "getAllAsync" in Object(database);
+
+/** @param {ExpoDatabase} database @returns {SqliteDriver} */
+const expoDriver = (database) => ({
+  prepare: (sql) => ({
+    all: (...values) => database.getAllAsync(sql, values),
+    run: (...values) => database.runAsync(sql, values),
+  }),
+});
 
 /** @param {number} id @param {string} table */
 const sqlName = (id, table) => `grapevine_${id}_${table}`;
@@ -137,7 +151,9 @@ class SqliteDatabase {
       // Otherwise a fast writer would take its own deleted broadcasts for missed ones.
       for (const handle of this.#handles()) if (handle.#cursor === seq - 1) handle.#cursor = seq;
       // An empty broadcast replaces all earlier ones, so no keys stay here after a sign-out.
-      const retained = message === undefined ? 1 : MAX_BROADCASTS;
+      // So does a long one. A process that misses a broadcast reads everything again.
+      const isLong = Array.isArray(message) && message.length > MAX_RETAINED_ITEMS;
+      const retained = message === undefined || isLong ? 1 : MAX_BROADCASTS;
       broadcasts.clear({ to: seq + 1 - retained });
     };
     // The change itself is stored, and the next write reports a lasting error.

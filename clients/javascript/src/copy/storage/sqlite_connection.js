@@ -1,5 +1,6 @@
 // Runs transactions on the application's SQLite driver, one at a time.
 
+import { GrapevineError } from "../../error.js";
 import { setBounded, sleep } from "../../util.js";
 
 /** @import { SqliteDriver, SqliteStatement, SqliteValue } from "./interface.js" */
@@ -110,6 +111,14 @@ export class SqliteConnection {
         const { message } = /** @type {Error} */ (cause);
         if (/disk is full/.test(message))
           throw Object.assign(new Error(message, { cause }), { name: "QuotaExceededError" });
+        if (/file is not a database/.test(message))
+          throw new GrapevineError(
+            "the file is no SQLite database, or its encryption key differs",
+            {
+              kind: "unreadable-copy",
+              cause,
+            },
+          );
         deadline ??= performance.now() + LOCK_TIMEOUT_MS;
         if (!/database is locked/.test(message) || performance.now() > deadline) throw cause;
       }

@@ -1,10 +1,16 @@
 // A table of the storage interface as an SQL table. Each index is another one, with pairs of an
 // index key (`term`) and a primary key. Triggers remove the pairs of a replaced or deleted row.
+//
+// The JSON of a row leaves out the properties that make up a compound primary key.
 
 import { decodeKey, decodeRow, encodeKey, encodeRow, isKey } from "./sqlite_encoding.js";
 
 /** @import { Range, Table, TableSchema } from "./interface.js" */
 /** @import { Execute } from "./sqlite_connection.js" */
+
+/** @typedef {{ key: string, json: string, bytes: Uint8Array | ArrayBuffer | null }} Columns */
+
+const COLUMNS = "key, json, bytes";
 
 /**
  * Creates the table and its indexes, as far as they are missing.
@@ -21,8 +27,8 @@ export async function createTable(execute, name, schema) {
     for (const [event, row] of Object.entries({ INSERT: "new", DELETE: "old" }))
       execute(`CREATE TRIGGER ${table}_${row} AFTER ${event} ON ${name}
         BEGIN DELETE FROM ${table} WHERE key = ${row}.key; END`);
-    for (const stored of await execute(`SELECT key, json, bytes FROM ${name}`))
-      for (const term of termsOf(decodeRow(stored)))
+    for (const stored of await execute(`SELECT ${COLUMNS} FROM ${name}`))
+      for (const term of termsOf(rowOf(stored, schema)))
         execute(`REPLACE INTO ${table} VALUES (?, ?)`, term, stored.key);
   }
 }
@@ -43,6 +49,7 @@ export function dropTable(execute, name, schema) {
 export function openTable(execute, name, schema, sequences) {
   const { keyPath, autoIncrement } = schema;
   const indexes = indexesOf(name, schema);
+  const decode = (/** @type {Columns} */ columns) => rowOf(columns, schema);
   /** @type {(columns: string, range?: Range, limit?: number, order?: string) => Promise<any[]>} */
   const select = (columns, range, limit = -1, order = "ASC") => {
     const keys = range?.index ? `term ${order}, key ${order}` : `key ${order}`;
@@ -51,10 +58,10 @@ export function openTable(execute, name, schema, sequences) {
   };
   return {
     async get(key) {
-      const rows = await execute(`SELECT json, bytes FROM ${name} WHERE key = ?`, encodeKey(key));
-      return rows.map(decodeRow)[0];
+      const rows = await execute(`SELECT ${COLUMNS} FROM ${name} WHERE key = ?`, encodeKey(key));
+      return rows.map(decode)[0];
     },
-    list: async (range, limit) => (await select("json, bytes", range, limit)).map(decodeRow),
+    list: async (range, limit) => (await select(COLUMNS, range, limit)).map(decode),
     keys: async (range, limit) => (await select("key", range, limit)).map(primaryKey),
     lastKey: async (range) => (await select("key", range, 1, "DESC")).map(primaryKey)[0],
     async count(range) {
@@ -67,7 +74,7 @@ export function openTable(execute, name, schema, sequences) {
         sequences[name] = Math.max(sequences[name] ?? 0, Math.floor(Number(key)));
         if (keyPath) row = { ...row, [String(keyPath)]: key };
       }
-      const { json, bytes } = encodeRow(row);
+      const { json, bytes } = encodeRow(withoutKey(row, schema));
       const encoded = encodeKey(key);
       execute(`REPLACE INTO ${name} VALUES (?, ?, ?)`, encoded, json, bytes);
       for (const { table, termsOf } of indexes)
@@ -77,6 +84,21 @@ export function openTable(execute, name, schema, sequences) {
     delete: (key) => execute(`DELETE FROM ${name} WHERE key = ?`, encodeKey(key)),
     clear: (range) => execute(`DELETE FROM ${rowsIn(name, range)}`, ...bounds(range)),
   };
+}
+
+/** @param {any} row @param {TableSchema} schema */
+function withoutKey(row, { keyPath }) {
+  if (!Array.isArray(keyPath)) return row;
+  return Object.fromEntries(Object.entries(row).filter(([name]) => !keyPath.includes(name)));
+}
+
+/** @param {Columns} columns @param {TableSchema} schema */
+function rowOf(columns, { keyPath }) {
+  const row = decodeRow(columns);
+  if (!Array.isArray(keyPath)) return row;
+  const parts = /** @type {unknown[]} */ (decodeKey(columns.key));
+  for (const [index, name] of keyPath.entries()) row[name] = parts[index];
+  return row;
 }
 
 /** @param {{ key: string }} columns */

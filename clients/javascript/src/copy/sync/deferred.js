@@ -24,7 +24,7 @@ export async function requestDeferred(client, { query, signal }, last, keys) {
       signal,
     });
     page = await response.catch(() => undefined);
-    if (!page || page.awaited !== last.awaited) return undefined;
+    if (!page || page.access === "denied" || page.awaited !== last.awaited) return undefined;
   } while (page.next && !page.items.length);
   if (page.awaited && !page.items.length) return undefined;
   const item = page.items[0] ?? { collection: query.collection, key, deleted: true };

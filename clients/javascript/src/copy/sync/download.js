@@ -1,5 +1,6 @@
 // Brings the changes of a collection into a local copy. Several tabs may download at once.
 
+import { throwIfAborted } from "../../platform.js";
 import { indexRange } from "../database.js";
 import {
   deferredKeys,
@@ -9,7 +10,10 @@ import {
   storePage,
 } from "../progress.js";
 import { requestDeferred } from "./deferred.js";
+import { deletedBases, dropLostAsDeleted, editedAndDeleted, setAsideDeleted } from "./deleted.js";
+import { continuePosition } from "./new_rights.js";
 import { requestPage } from "./page_request.js";
+import { readRecent } from "./results.js";
 import { setAside } from "./set_aside.js";
 
 /** @import { ChangesPage } from "../../api.js" */
@@ -29,18 +33,21 @@ const MAX_OVERTAKEN_PAGES = 3;
 const TABLES = ["entities", "meta", "edits", "setAside"];
 
 /**
- * Gets the changes since the last time. Returns false if the collection is too large.
+ * Gets the changes since the last time. Returns false if the collection is too large, or is denied.
  * @param {Grapevine} client
  * @param {Database} database
  * @param {Scope} scope
  * @param {{ signal: AbortSignal, onChange: (changes?: CopyChange[]) => Promise<void>,
  *   upload: () => Promise<void>, repeat: () => Promise<boolean> }} options `upload` sends all
  *   edits that wait. `repeat` sends the merged ones again, and returns true if there are any.
+ * @returns {Promise<boolean>}
  */
 export async function download(client, database, scope, options) {
+  if (!scope.admits)
+    await continuePosition(database, scope, (part) => download(client, database, part, options));
   const { signal, onChange, upload, repeat } = options;
-  const { collection, prefix, filter } = scope;
-  const query = { collection, prefix, where_by_prefix: filter?.json };
+  const { collection, prefix, filter, admits } = scope;
+  const query = { collection, prefix, where_by_prefix: filter?.json, shares: admits && true };
   let mayDefer = true;
   /** @type {(cursor: Cursor) => Promise<ChangesPage>} */
   const request = (cursor) =>
@@ -89,7 +96,7 @@ export async function download(client, database, scope, options) {
       if (kind === "forbidden") return true;
       if (!(since || awaited) || kind !== "gone") throw error;
     }
-    signal.throwIfAborted();
+    throwIfAborted(signal);
     // The missing writes may be edits of this copy.
     if (page?.awaited && !(detour && page.awaited === awaited) && !hasRepeated) {
       hasRepeated = true;
@@ -106,6 +113,7 @@ export async function download(client, database, scope, options) {
       if (page?.items.length && sent) return "upload";
       // Another tab has stored a newer page, or has cleared the copy.
       if (positionOf(await readProgress(meta, scope)) !== since) return "retry";
+      if (page && admits && !(await admits(tables, page, progress))) return "stop";
       const other = page ? progressWithoutRows(progress, page) : { mayBeLost: !overflow };
       if (!page || other) {
         meta.put(other, progressKey(scope));
@@ -122,9 +130,12 @@ export async function download(client, database, scope, options) {
         response.catch(() => {});
         prefetched = { since: page.token, response };
       }
-      return { waiting, ...(await storePage(tables, scope, progress, page, keepLost)) };
+      const stored = await storePage(tables, scope, progress, page, keepLost);
+      if (collection === "maps") await keepDeleted(tables, page, stored.deletedRows);
+      if (keepLost) await dropLostAsDeleted(tables.setAside);
+      return { waiting, ...stored };
     });
-    if (result === "too large") return false;
+    if (result === "too large" || result === "stop") return false;
     if (result === "upload") await upload();
     if (!page || typeof result === "string") continue;
     const { fits, values, deferred = [], tooLarge, waiting } = result;
@@ -147,6 +158,24 @@ export async function download(client, database, scope, options) {
     if (!extra) return true;
     prefetched = { since: page.token, response: Promise.resolve(extra) };
   }
+}
+
+/**
+ * Sets aside the maps that a page has deleted under our edits. One that exists again shows these
+ * edits, so it is no longer set aside.
+ * @param {Record<string, import("../database.js").Table>} tables
+ * @param {ChangesPage} page
+ * @param {Parameters<typeof editedAndDeleted>[1]} deletedRows
+ */
+async function keepDeleted({ entities, edits, meta, setAside }, page, deletedRows = []) {
+  const recent = deletedRows.length ? await readRecent(meta) : [];
+  const records = await editedAndDeleted(edits, deletedRows, recent);
+  for (const { change, value } of await deletedBases(entities, edits, deletedRows, recent))
+    if (!records.has(change.key)) records.set(change.key, value.fields);
+  // A node that is behind may only lack the deletion.
+  if (!page.awaited && (await setAside.lastKey()))
+    for (const { key, value } of page.items) if (value) records.set(key, undefined);
+  await setAsideDeleted(setAside, records);
 }
 
 /** @param {Progress} progress */

@@ -1,13 +1,18 @@
-// Adds an edit or a group to the queue, with its id, its time, and the version that was read.
+// Adds an edit or a batch to the queue, with its id, its time, and the version that was read.
 
 import { GrapevineError } from "../../error.js";
 import { uuid } from "../../util.js";
 import { entityOf, rowKey } from "../database.js";
 import { applyEdits, baseOf, createdPaths, editIds, isRemoval } from "../edits.js";
-import { entityEdits, groupBy, isCount, MAX_EDITS, requestBytes } from "../queue.js";
+import { changedMembers } from "../members.js";
+import { mergeMembers } from "../merge_patch.js";
+import { entityEdits, groupBy, isCount, MAX_EDITS } from "../queue.js";
 import { rowWriter } from "../rows.js";
 import { splitByVersion, versionAt } from "../versions.js";
+import { deletedFields, setAsideDeleted, wasDeleted } from "./deleted.js";
 import { joinEdit, storeJoined } from "./join.js";
+import { hasValues } from "./map_change.js";
+import { requestBytes } from "./request.js";
 
 /** @import { Table } from "../database.js" */
 /** @import { Edit, PendingEdit, ReadValue } from "../../types.js" */
@@ -25,18 +30,21 @@ import { joinEdit, storeJoined } from "./join.js";
  * @property {boolean} keepsRead
  * @property {number} maxEditBytes
  * @property {boolean} isDelayed
+ * @property {string} [buildsOn] See `EditDetails`.
+ * @property {import("../../types.js").Refusal} [refusal] With it, the edit waits for a `retry`.
  */
 
 /**
- * Returns by how many edits the queue has grown; nothing if refused edits may have changed.
+ * Returns by how many edits the queue has grown; nothing if other counts may have changed too.
  * @param {Record<string, Table>} tables
  * @param {NewEdit[]} given
  * @param {EnqueueOptions} options
  */
-export async function enqueue({ entities, edits: queue, meta }, given, options) {
-  const { isCopied, isFiltered, keepsRead, maxEditBytes, isDelayed } = options;
+export async function enqueue({ entities, edits: queue, meta, setAside }, given, options) {
+  const { isCopied, isFiltered, keepsRead, maxEditBytes, isDelayed, refusal, buildsOn } = options;
   const group = given.length > 1 ? uuid() : undefined;
   const targets = [...groupBy(given, ({ edit }) => entityOf(edit)).values()];
+  const members = group ? undefined : changedMembers(given[0].edit);
   const hasQueue = !group || (await queue.lastKey());
   // A counter or a set can have very many edits, so they are read only if they can be joined.
   const canJoin = (/** @type {Edit} */ edit) =>
@@ -51,6 +59,7 @@ export async function enqueue({ entities, edits: queue, meta }, given, options) 
   ]);
   const now = new Date();
   const added = [];
+  const deleted = new Map();
   let growth = 0;
   for (const [index, newEdits] of targets.entries()) {
     const row = rows[index];
@@ -67,6 +76,7 @@ export async function enqueue({ entities, edits: queue, meta }, given, options) 
       if (read?.version && !row && keepsRead && !isCopied(edit))
         (await rowWriter({ entities, meta }))({ collection, key, value: read });
       const isKnown = mustBeNew || row?.round || (isCopied(edit) && !isFiltered(edit));
+      const ownSince = current?.versions?.ownSince;
       for (const part of partsOf(edit, read, current, isKnown)) {
         const first = part.patch && edits.find(({ version }) => version === part.version);
         const pending = /** @type {PendingEdit} */ ({
@@ -74,7 +84,11 @@ export async function enqueue({ entities, edits: queue, meta }, given, options) 
           id: newId(),
           at: now.toISOString(),
           state: isDelayed ? "delayed" : "waiting",
+          ...(refusal && { state: "failed", refusal }),
           group,
+          ...(members && { members }),
+          ...(buildsOn && { buildsOn }),
+          ...(ownSince && { own_since: ownSince }),
           ...(first && { firstSeq: first.firstSeq ?? first.seq }),
           isNew: !row && !current && !edits.length && collection !== "sets",
           ...(edit.patch && !part.creates && isFiltered(edit) && { needsRow: true }),
@@ -84,12 +98,21 @@ export async function enqueue({ entities, edits: queue, meta }, given, options) 
         added.push(pending);
         edits = joinEdit(edits, pending);
       }
+      // A form was open while a download deleted its record.
+      const isHidden = !row && read?.fields && hasValues(edit) && !applyEdits(undefined, edits);
+      if (isHidden && (await wasDeleted(meta, key))) {
+        // This form may be older than the work that is already set aside.
+        const earlier = deleted.get(key) ?? (await deletedFields(setAside, key));
+        deleted.set(key, mergeMembers(earlier ?? read.fields, edit.patch));
+      }
     }
     storeJoined(queue, queued[index], edits, newId);
     growth += edits.length - queued[index].length;
   }
   checkSize(added, maxEditBytes);
-  return queued.flat().some(({ refusal }) => refusal) ? undefined : growth;
+  await setAsideDeleted(setAside, deleted);
+  const isPlain = !refusal && !deleted.size && !queued.flat().some((edit) => edit.refusal);
+  return isPlain ? growth : undefined;
 }
 
 /**

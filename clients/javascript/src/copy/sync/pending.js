@@ -1,32 +1,45 @@
 // What a person does with the changes that only this device has: discard them, or send them again.
 
+import { GrapevineError } from "../../error.js";
 import { uuid } from "../../util.js";
 import { indexRange } from "../database.js";
 import { editIds } from "../edits.js";
-import { entityEdits, isCount } from "../queue.js";
+import { changeKey, entityEdits, isCount } from "../queue.js";
 import { partsOf } from "./enqueue.js";
 
 /** @import { Table } from "../database.js" */
-/** @import { Edit, PendingChange, ReadValue } from "../../types.js" */
+/** @import { Edit, PendingChange, PendingEdit, ReadValue, SetAside } from "../../types.js" */
 
-/** Returns the edits that a change has now. @param {Table} queue @param {PendingChange} change */
-async function currentEdits(queue, { edits: [first] }) {
-  const edits = await entityEdits(queue, first);
-  return edits.filter(({ id }) => !isCount(first) || id === first.id);
-}
-
-/** Drops the edits of a change, with their groups. @param {Record<string, Table>} tables @param {PendingChange} change */
-export async function discard({ edits: queue }, change) {
-  const edits = await currentEdits(queue, change);
-  for (const group of new Set(edits.flatMap(({ group }) => group ?? [])))
-    for (const seq of await queue.keys(indexRange("group", group))) queue.delete(seq);
-  for (const { seq } of edits) queue.delete(seq);
+/**
+ * Drops the edits of a change, and the whole batches in which they are. Returns those edits.
+ * @param {Record<string, Table>} tables
+ * @param {PendingChange} change
+ * @param {readonly string[]} allowed The other records that may lose an edit of such a batch.
+ */
+export async function discard(tables, change, allowed = []) {
+  const isSetAside = change.state === "set_aside";
+  const edits = await (isSetAside ? setAsideEdits : editsWithBatches)(tables, change);
+  const named = new Set([change.key, ...allowed]);
+  const records = edits.filter((edit) => !isCount(edit)).map(({ key }) => key);
+  const keys = [...new Set(records)].filter((key) => !named.has(key));
+  if (keys.length) {
+    const message =
+      `${change.key} is in batches with ${keys.join(", ")}: to drop these whole batches, ` +
+      "name those keys in the option `with`";
+    throw Object.assign(new GrapevineError(message, { kind: "in-batch" }), { keys });
+  }
+  for (const { seq } of edits) (isSetAside ? tables.setAside : tables.edits).delete(seq);
+  return edits;
 }
 
 /** @param {Record<string, Table>} tables @param {PendingChange} change */
-export async function retry({ edits: queue }, change) {
-  for (const edit of await currentEdits(queue, change))
-    if (edit.state !== "sent") queue.put({ ...edit, state: "waiting" });
+export async function retry(tables, change) {
+  if (change.state === "set_aside") return enqueueSetAside(tables, change);
+  for (const edit of await currentEdits(tables.edits, change)) {
+    // The next try needs to know what a node has said. But no node has seen an `incomplete` edit.
+    const refusal = edit.refusal?.kind === "incomplete" ? undefined : edit.refusal;
+    if (edit.state !== "sent") tables.edits.put({ ...edit, state: "waiting", refusal });
+  }
 }
 
 /**
@@ -41,39 +54,45 @@ export async function saveDraft({ setAside, meta }, edit, read) {
     setAside.put({ edit: { ...part, id: newId(), at: new Date().toISOString() }, isDraft: true });
 }
 
-/**
- * Moves an edit that was set aside into the queue. It must not replace what the person has typed
- * since. So it keeps its time, comes before those edits, and gets no id that would follow theirs.
- * @param {Record<string, Table>} tables
- * @param {number} seq
- */
-export async function resend({ setAside, edits: queue }, seq) {
-  for (const edit of await forget({ setAside }, seq)) {
-    const later = (await entityEdits(queue, edit)).filter(({ id }) => !edit.id || id > edit.id);
-    queue.put({
-      ...edit,
-      id: edit.id ?? uuid(),
-      state: "waiting",
-      isNew: !edit.patch && !edit.version,
-    });
-    for (const { seq, ...moved } of later) {
-      queue.delete(seq);
-      queue.put(moved);
-    }
-  }
+/** Returns the edits that a change has now. @param {Table} queue @param {PendingChange} change */
+async function currentEdits(queue, { edits: [first] }) {
+  const edits = await entityEdits(queue, first);
+  return edits.filter((edit) => changeKey(edit) === changeKey(first));
+}
+
+/** @param {Record<string, Table>} tables @param {PendingChange} change @returns {Promise<PendingEdit[]>} */
+async function editsWithBatches({ edits: queue }, change) {
+  const edits = await currentEdits(queue, change);
+  const groups = [...new Set(edits.flatMap(({ group }) => group ?? []))];
+  const batches = await Promise.all(groups.map((group) => queue.list(indexRange("group", group))));
+  return [...edits, ...batches.flat()];
+}
+
+/** Returns the edit with its batch, each with the `seq` of its row. @param {Record<string, Table>} tables @param {PendingChange} change */
+async function setAsideEdits({ setAside }, { edits: [{ seq, group }] }) {
+  /** @type {(SetAside | undefined)[]} */
+  const rows = group
+    ? (await setAside.list()).filter(({ edit }) => edit.group === group)
+    : [await setAside.get(seq)];
+  return rows.flatMap((row) => (row ? { ...row.edit, seq: row.seq } : []));
 }
 
 /**
- * Drops an edit that was set aside, with its group, and returns them.
+ * The edit must not replace what the person has typed since it was set aside. So it keeps its time,
+ * comes before those edits, and gets no id that would follow theirs.
  * @param {Record<string, Table>} tables
- * @param {number} seq
- * @returns {Promise<import("../../types.js").PendingEdit[]>}
+ * @param {PendingChange} change
  */
-export async function forget({ setAside }, seq) {
-  const row = await setAside.get(seq);
-  if (!row) return [];
-  const { group } = row.edit;
-  const rows = group ? (await setAside.list()).filter(({ edit }) => edit.group === group) : [row];
-  for (const { seq } of rows) setAside.delete(seq);
-  return rows.map(({ edit }) => edit);
+async function enqueueSetAside(tables, change) {
+  const { edits: queue, setAside } = tables;
+  for (const { seq, ...edit } of await setAsideEdits(tables, change)) {
+    setAside.delete(seq);
+    const queued = await entityEdits(queue, edit);
+    const isNew = !edit.patch && !edit.version;
+    queue.put({ ...edit, id: edit.id ?? uuid(), state: "waiting", isNew });
+    for (const { seq, ...later } of queued.filter(({ id }) => !edit.id || id > edit.id)) {
+      queue.delete(seq);
+      queue.put(later);
+    }
+  }
 }

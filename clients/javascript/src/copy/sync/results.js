@@ -3,9 +3,12 @@
 import { entityOf, rowKey } from "../database.js";
 import { applyEdits, editIds } from "../edits.js";
 import { isSame } from "../merge_patch.js";
-import { entityEdits, fitting, groupBy, isCount, isMerged, orderKey, unitsOf } from "../queue.js";
+import { noteUnshown } from "../own_edits.js";
+import { changeKey, entityEdits, groupBy, isCount, isMerged } from "../queue.js";
 import { rowWriter } from "../rows.js";
+import { setAsideDeleted } from "./deleted.js";
 import { joinEdit, storeJoined } from "./join.js";
+import { fitting, groupsOf } from "./request.js";
 
 /** @import { MergeResult } from "../../api.js" */
 /** @import { Table } from "../database.js" */
@@ -33,17 +36,17 @@ export const isExpired = ({ at }) => Date.now() - Date.parse(at) > MAX_COUNT_AGE
 
 /**
  * @param {Result} result
- * @param {PendingEdit[]} unit The edits that the node has judged together.
+ * @param {PendingEdit[]} group The edits that the node has judged together.
  * @returns {Refusal}
  */
-function refusalOf({ status, why = FINAL_REASONS[status] ?? status, errors = [] }, unit) {
+function refusalOf({ status, why = FINAL_REASONS[status] ?? status, errors = [] }, group) {
   const [prefix = "", number = 1] = /^edit (\d+) of the group: /.exec(why) ?? [];
   return {
     kind: /** @type {Refusal["kind"]} */ (status),
     reason: why.slice(prefix.length),
-    key: (unit[Number(number) - 1] ?? unit[0]).key,
+    key: (group[Number(number) - 1] ?? group[0]).key,
     errors,
-    mayHaveArrived: unit.some(({ mayHaveArrived }) => mayHaveArrived),
+    mayHaveArrived: group.some(({ mayHaveArrived }) => mayHaveArrived),
   };
 }
 
@@ -55,11 +58,11 @@ export async function storeResults(tables, results) {
   const { edits: queue } = tables;
   /** @type {(PendingEdit | undefined)[]} */
   const stored = await Promise.all(results.map(({ edit }) => queue.get(edit.seq)));
-  const units = groupBy(
+  const groups = groupBy(
     results.map(({ edit }) => edit),
     ({ group, id }) => group ?? id,
   );
-  const lastResults = new Map(results.map(({ edit, result }) => [orderKey(edit), result]));
+  const lastResults = new Map(results.map(({ edit, result }) => [changeKey(edit), result]));
   const gone = new Set(results.flatMap(({ edit }, at) => (stored[at]?.id === edit.id ? [] : edit)));
   const merged = [];
   const refused = [];
@@ -69,19 +72,19 @@ export async function storeResults(tables, results) {
     if (current?.id !== edit.id) continue;
     if (isMerged(result)) merged.push({ edit, result });
     // An edit that has lost no longer matters if a later one has replaced it.
-    if (isMerged(result) || isMerged(lastResults.get(orderKey(edit)) ?? result)) {
+    if (isMerged(result) || isMerged(lastResults.get(changeKey(edit)) ?? result)) {
       queue.delete(edit.seq);
       continue;
     }
-    const unit = units.get(edit.group ?? edit.id) ?? [edit];
+    const group = groups.get(edit.group ?? edit.id) ?? [edit];
     const mayHaveArrived = current.mayHaveArrived || edit.mayHaveArrived;
     // A discarded edit may have caused the refusal, so the rest of its group gets a new try.
-    if (unit.some((other) => gone.has(other))) {
+    if (group.some((other) => gone.has(other))) {
       queue.put({ ...current, state: "waiting", refusal: undefined, mayHaveArrived });
       continue;
     }
     const state = result.status in FINAL_REASONS ? "failed" : "refused";
-    queue.put({ ...current, state, refusal: refusalOf(result, unit), mayHaveArrived });
+    queue.put({ ...current, state, refusal: refusalOf(result, group), mayHaveArrived });
     if (!isCount(edit)) refused.push(edit);
   }
   // Chromium leaves deleted rows in an index, where each read must skip them, until a full clear.
@@ -95,14 +98,22 @@ export async function storeResults(tables, results) {
 }
 
 /** @param {Record<string, Table>} tables @param {EditResult[]} merged */
-async function storeRows({ entities, meta }, merged) {
-  // Downloads go on after a refusal, so the row may already contain an edit that had arrived.
-  const missing = merged.filter(({ edit, result }) => !edit.refusal || result.status === "applied");
+async function storeRows(tables, merged) {
+  const { entities, meta, setAside } = tables;
+  // Downloads go on after a refusal, so the row may already contain an edit that had arrived before.
+  const isInDoubt = (/** @type {EditResult} */ { edit, result }) =>
+    result.status !== "applied" && (isCount(edit) ? edit.refusal : edit.refusal?.mayHaveArrived);
+  await noteUnshown(
+    tables,
+    merged.filter(isInDoubt).map(({ edit }) => edit),
+  );
+  const missing = merged.filter((one) => !isInDoubt(one));
   const targets = [...groupBy(missing, ({ edit }) => entityOf(edit)).values()];
   const rows = await Promise.all(
     targets.map(([{ edit }]) => entities.get([edit.collection, rowKey(edit)])),
   );
   const putRow = await rowWriter({ entities, meta });
+  const deleted = new Map();
   for (const [index, results] of targets.entries()) {
     const edits = results.map(
       ({ edit: { refusal, ...edit }, result: { version = edit.version } }) =>
@@ -110,12 +121,15 @@ async function storeRows({ entities, meta }, merged) {
     );
     const { collection } = edits[0];
     const key = rowKey(edits[0]);
+    const value = applyEdits(rows[index]?.value, edits);
+    const isDeleted = results.at(-1)?.result.deleted;
+    if (isDeleted && rows[index] && value) deleted.set(key, value.fields);
     // The node may only lack the record. The next download compares the clocks.
-    const isDeleted = results.at(-1)?.result.deleted && !rows[index]?.clock;
-    const value = isDeleted ? undefined : applyEdits(rows[index]?.value, edits);
-    if (value) putRow({ ...rows[index], collection, key, value });
+    if (value && (!isDeleted || rows[index]?.clock))
+      putRow({ ...rows[index], collection, key, value });
     else entities.delete([collection, key]);
   }
+  await setAsideDeleted(setAside, deleted);
 }
 
 /** Retains merged edits for a node that lacks them. @param {Record<string, Table>} tables @param {PendingEdit[]} merged */
@@ -125,7 +139,7 @@ async function retain({ meta, counts }, merged) {
     ...(await readRecent(meta)),
     ...merged.map(({ refusal, ...edit }) => ({ ...edit, mergedMs })),
   ];
-  meta.put(fitting(unitsOf(recent.reverse()), MAX_RECENT_BYTES, MAX_RECENT).reverse(), "recent");
+  meta.put(fitting(groupsOf(recent.reverse()), MAX_RECENT_BYTES, MAX_RECENT).reverse(), "recent");
   const added = merged.filter(isCount);
   if (added.length === 0) return;
   for (const { id, at, collection, key, op, by } of added)

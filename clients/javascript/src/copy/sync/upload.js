@@ -4,26 +4,16 @@
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
 import { isFromFirewall } from "../../error.js";
+import { throwIfAborted } from "../../platform.js";
 import { entityOf, indexRange } from "../database.js";
-import { editIds, isRemoval, requestForm } from "../edits.js";
-import {
-  changesOf,
-  fitting,
-  isCount,
-  isMerged,
-  judgesResult,
-  MAX_EDITS,
-  readChanges,
-  readDue,
-  requestBytes,
-  stepsOf,
-  unitsOf,
-} from "../queue.js";
-import { withNewId } from "./join.js";
+import { isRemoval, requestForm } from "../edits.js";
+import { noteMissing } from "../own_edits.js";
+import { isCount, isMerged, MAX_EDITS } from "../queue.js";
+import { fitting, groupsOf, readDue, requestBytes, splitLinked, takeRequest } from "./request.js";
 import { isExpired, readRecent, storeResults } from "./results.js";
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
-/** @import { Database, Table } from "../database.js" */
+/** @import { Database } from "../database.js" */
 /** @import { GrapevineError } from "../../error.js" */
 /** @import { Grapevine } from "../../grapevine.js" */
 /** @import { EditResult, Result } from "./results.js" */
@@ -69,14 +59,14 @@ export class Uploader {
   }
 
   /**
-   * Throws `error`, unless a node responds and only `batch` seems unable to reach it: the batch is
+   * Throws `error`, unless a node responds and only `request` seems unable to reach it: it is
    * too large for the line, or a firewall dislikes it.
    * @param {unknown} error
-   * @param {PendingEdit[]} batch
+   * @param {PendingEdit[]} request
    */
-  async #requireBlocked(error, batch) {
+  async #requireBlocked(error, request) {
     const { kind } = /** @type {GrapevineError} */ (error);
-    const bytes = requestBytes(batch);
+    const bytes = requestBytes(request);
     if (kind !== "unreachable" || (!isFromFirewall(error) && bytes < MIN_BLOCKED_BYTES))
       throw error;
     this.#size.shrink(bytes);
@@ -153,40 +143,44 @@ export class Uploader {
 
   /** Makes one request, unless no edit is due. @returns {Promise<EditResult[] | undefined>} */
   async #send() {
-    const { batch, rests, recent } = await this.#database.write(["edits", "meta"], (tables) =>
-      takeBatch(tables, this.#size.bytes, this.#maxEditBytes),
+    const { request, rests, recent } = await this.#database.write(
+      ["edits", "meta"],
+      async (tables) => {
+        const { edits, rests } = await takeRequest(tables, this.#size.bytes, this.#maxEditBytes);
+        return { request: edits, rests, recent: edits.length ? await readRecent(tables.meta) : [] };
+      },
     );
-    if (batch.length === 0) return undefined;
+    if (request.length === 0) return undefined;
     /** @type {Result[]} */
     let responses;
     try {
       const start = performance.now();
-      responses = await this.#mergeAfter(recent, batch);
+      responses = await this.#mergeAfter(recent, request);
       // A small request says nothing about the speed of the line.
-      this.#size.grow(performance.now() - start, requestBytes(batch) > INITIAL_BYTES / 2);
+      this.#size.grow(performance.now() - start, requestBytes(request) > INITIAL_BYTES / 2);
     } catch (error) {
-      if (isRefusal(error)) this.#size.shrink(requestBytes(batch));
-      else await this.#requireBlocked(error, batch);
-      // One change must not hold up the others.
-      if (unitsOf(batch).length > 1) return this.#send();
+      if (isRefusal(error)) this.#size.shrink(requestBytes(request));
+      else await this.#requireBlocked(error, request);
+      // One group must not hold up the others.
+      if (groupsOf(request).length > 1) return this.#send();
       const { message: why, mayHaveHappened } = /** @type {GrapevineError} */ (error);
       const status = isRefusal(error) ? "rejected" : "blocked";
-      responses = batch.map(() => ({
+      responses = request.map(() => ({
         status,
         why,
         isRepeat: mayHaveHappened || !isRefusal(error),
       }));
     }
-    this.#signal.throwIfAborted();
+    throwIfAborted(this.#signal);
     const results = responses.flatMap((result, index) => {
-      const edit = { ...batch[index], ...(result.isRepeat && { mayHaveArrived: true }) };
+      const edit = { ...request[index], ...(result.isRepeat && { mayHaveArrived: true }) };
       const rest = (!isMerged(result) && rests.get(edit.seq)) || [];
       return [edit, ...rest].map((edit) => ({ edit, result }));
     });
-    await this.#database.write(["entities", "edits", "counts", "meta"], (tables) =>
+    await this.#database.write(["entities", "edits", "counts", "meta", "setAside"], (tables) =>
       storeResults(tables, results),
     );
-    const refused = batch.filter((_, index) => !isMerged(responses[index]));
+    const refused = request.filter((_, index) => !isMerged(responses[index]));
     if (refused.length) {
       const now = performance.now();
       const retryAt =
@@ -233,16 +227,20 @@ export class Uploader {
   /** @param {PendingEdit[]} recent @param {number} first The index of the first edit to send. */
   async #repeat(recent, first) {
     for (let start = first; start < recent.length; ) {
-      const batch = fitting(unitsOf(recent.slice(start)), this.#size.bytes);
+      const request = fitting(groupsOf(recent.slice(start)), this.#size.bytes);
+      let missing = request;
       try {
-        await this.#mergeAfter(recent.slice(0, start), batch);
+        const results = await this.#mergeAfter(recent.slice(0, start), request);
+        missing = request.filter((_, index) => !isMerged(results[index]));
       } catch (error) {
         if (!isRefusal(error)) {
-          await this.#requireBlocked(error, batch);
-          if (unitsOf(batch).length > 1) continue;
+          await this.#requireBlocked(error, request);
+          if (groupsOf(request).length > 1) continue;
         }
       }
-      start += batch.length;
+      if (missing.length)
+        await this.#database.write(["entities"], ({ entities }) => noteMissing(entities, missing));
+      start += request.length;
     }
   }
 
@@ -260,26 +258,26 @@ export class Uploader {
   }
 
   /**
-   * Merges `batch` on a node that has the `recent` edits of the same entities.
+   * Merges `request` on a node that has the `recent` edits of the same entities.
    * @param {PendingEdit[]} recent
-   * @param {PendingEdit[]} batch
+   * @param {PendingEdit[]} request
    */
-  async #mergeAfter(recent, batch) {
+  async #mergeAfter(recent, request) {
     const lastIds = new Map(recent.map((edit) => [entityOf(edit), edit.id]));
-    const chained = batch.map((edit) => {
+    const chained = request.map((edit) => {
       const follows = isCount(edit) ? undefined : lastIds.get(entityOf(edit));
       if (follows) lastIds.set(entityOf(edit), edit.id);
       return { ...edit, follows };
     });
     const results = await this.#merge(chained);
-    const behind = batch.filter((_, index) => results[index].status === "behind");
+    const behind = request.filter((_, index) => results[index].status === "behind");
     if (behind.length === 0) return results;
-    let missing = changesOf([...recent, ...behind])
-      .filter((change) => behind.includes(change[change.length - 1]))
+    let missing = splitLinked([...recent, ...behind])
+      .filter((linked) => behind.includes(linked[linked.length - 1]))
       .flat()
       .filter((edit) => !behind.includes(edit));
     const all = [...missing, ...behind];
-    if (missing.length && fitting(unitsOf(all), INITIAL_BYTES).length < all.length) {
+    if (missing.length && fitting(groupsOf(all), INITIAL_BYTES).length < all.length) {
       // A needless conflict is better than a stall.
       await this.#merge(missing).catch((error) => this.#requireBlocked(error, missing));
       missing = [];
@@ -290,9 +288,9 @@ export class Uploader {
     );
   }
 
-  /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<Result[]>} */
-  async #merge(batch) {
-    const edits = batch.map(requestForm);
+  /** Returns the result of each edit. @param {PendingEdit[]} request @returns {Promise<Result[]>} */
+  async #merge(request) {
+    const edits = request.map(requestForm);
     let attempts = 0;
     let sent = new Date();
     const json = {
@@ -308,7 +306,7 @@ export class Uploader {
     const call = { json, repeatable: true, signal: this.#signal };
     /** @type {{ now: string, results: Result[] }} */
     const { now, results } = await this.#client.request("POST", "/v1/merge", call);
-    this.#signal.throwIfAborted();
+    throwIfAborted(this.#signal);
     // The node has read its clock at some time between the request and the response.
     const [min, max] = [Date.now(), sent.getTime()].map((ms) => Date.parse(now) - ms);
     await this.#database.write(
@@ -319,68 +317,12 @@ export class Uploader {
       },
       "relaxed",
     );
-    return attempts > 1 ? results.map((result) => ({ ...result, isRepeat: true })) : results;
+    // A node of version 0.6 does not know this option.
+    const final = results.some(({ why }) => why?.startsWith("own_since is not a known field"))
+      ? await this.#merge(request.map(({ own_since, ...edit }) => edit))
+      : results;
+    return attempts > 1 ? final.map((result) => ({ ...result, isRepeat: true })) : final;
   }
-}
-
-/**
- * Marks the edits of the next request as sent. Each change becomes one group.
- *
- * A large change crosses the line in parts. If a schema or a quota refuses a part, the rest may
- * correct it, so the next try has as much as a node accepts. If that fails too, the rest shares the
- * refusal: `rests` has it, by the `seq` of the edit before it.
- * @param {Record<string, Table>} tables
- * @param {number} lineBytes
- * @param {number} maxBytes
- */
-async function takeBatch({ edits: queue, meta }, lineBytes, maxBytes) {
-  const changes = await readChanges(queue, await readDue(queue, lineBytes));
-  /** @type {Map<number, PendingEdit[]>} */
-  const rests = new Map();
-  const parts = changes.map((change) => {
-    const { refusal } = change[0];
-    const steps = stepsOf(change);
-    // A node may have the edits without a response. They must not share the refusal of later ones.
-    const sent = refusal ? 0 : steps.findIndex(([{ state }]) => state !== "sent");
-    const part = fitting(
-      sent > 0 ? steps.slice(0, sent) : steps,
-      refusal && judgesResult(refusal) ? maxBytes : lineBytes,
-    );
-    if (refusal) rests.set(part[part.length - 1].seq, change.slice(part.length));
-    return part;
-  });
-  const count = fitting(parts, lineBytes).length;
-  const newId = await editIds(meta);
-  /** @type {PendingEdit[]} */
-  const batch = [];
-  for (const part of parts) {
-    if (batch.length === count) break;
-    const edits = withNewTime(part, newId).map((edit) => {
-      const mayHaveArrived = edit.mayHaveArrived || edit.state === "sent";
-      queue.put({ ...edit, state: "sent", mayHaveArrived });
-      return { ...edit, mayHaveArrived };
-    });
-    batch.push(...edits.map((edit) => ({ ...edit, group: edits[1] && edits[0].id })));
-  }
-  return { batch, rests, recent: count ? await readRecent(meta) : [] };
-}
-
-/**
- * A change that was refused for its time is due only if the person wants it now. But a count that
- * may have arrived keeps its time, because the nodes may have forgotten its id.
- * @param {PendingEdit[]} edits
- * @param {() => string} newId
- * @returns {PendingEdit[]}
- */
-function withNewTime(edits, newId) {
-  const isOld = edits.some(
-    ({ refusal }) => refusal?.kind === "too_old" || refusal?.kind === "lost",
-  );
-  if (!isOld || edits.some(({ state }) => state === "sent")) return edits;
-  const at = new Date().toISOString();
-  return edits.map(({ not_after, ...edit }) =>
-    isCount(edit) && edit.mayHaveArrived ? edit : { ...withNewId(edit, newId), at },
-  );
 }
 
 /** True if a node will never accept the request. @param {unknown} error */

@@ -36,6 +36,9 @@ impl Applicant {
             }
             shared.counters().join_refusals += 1;
             shared.refusals.record(None, address, reason, shared.now());
+        } else {
+            // A leaf that is invited again tries its old key first.
+            shared.refusals.forget_stranger(address);
         }
         let sending = write_response(&mut self.connection, &response);
         let _node_retries = timeout(shared.config.handshake_timeout, sending).await;

@@ -100,7 +100,7 @@ pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: E
 pub(crate) fn share(shared: &Shared, open: &mut OpenLink, theirs: &PeerInfo) {
     let (link, inbox) = CallLink::shared(open.sender.clone());
     open.call_inbox = Some(inbox);
-    if shared.config.local.metered {
+    if shared.config.local.is_leaf {
         open.hub = Some(Arc::new(CallConnection::new(link)));
     } else {
         let link = with_caller(shared, link, theirs);

@@ -1,12 +1,12 @@
 //! Checks the secret or the key of a peer: at the handshake, and for as long as its link is open.
 //!
-//! Invariant: on a sealed link, an introduction says `metered` if and only if the peer has the key
+//! Invariant: on a sealed link, an introduction says `is_leaf` if and only if the peer has the key
 //! of a leaf, and it then has the name and the ids of that leaf. The layers above rely on this.
 
 use std::{future::pending, mem::replace, pin::pin};
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::PartitionId;
+use grapevine_model::{PartitionId, ScopePrefixes};
 use grapevine_secret::{PublicKey, RotationState};
 use grapevine_store::StoreError;
 use grapevine_sync::PeerInfo;
@@ -31,6 +31,12 @@ pub(crate) enum CredentialError {
     Impersonation(String),
     #[error("a leaf must not have the cluster secret; use `grapevine cluster invite --leaf`")]
     LeafWithSecret,
+    #[error(
+        "the leaf {0} has a write prefix that the hub lacks, and keeps its writes until that \
+         changes. Either the hub has not synced yet, or it was restored from an older backup. If \
+         you had added the prefix, repeat `grapevine cluster scope {0} {1}`"
+    )]
+    MissingPrefix(String, String),
     #[error("the hub cannot read the keys of its leaves")]
     Store(#[from] StoreError),
 }
@@ -53,7 +59,7 @@ pub(crate) fn check_introduction(
     is_handover: bool,
 ) -> Result<(), CredentialError> {
     match identity {
-        PeerIdentity::Secret(_) | PeerIdentity::Hub if theirs.metered => {
+        PeerIdentity::Secret(_) | PeerIdentity::Hub if theirs.is_leaf => {
             Err(CredentialError::LeafWithSecret)
         }
         PeerIdentity::Anonymous | PeerIdentity::Secret(_) | PeerIdentity::Hub => Ok(()),
@@ -66,7 +72,7 @@ pub(crate) fn check_introduction(
             let has_no_ids = is_handover
                 && theirs.store.is_nil()
                 && theirs.replica == ReplicaId::from_bytes([0; 16]);
-            if theirs.metered && theirs.name == name && (has_own_ids || has_no_ids) {
+            if theirs.is_leaf && theirs.name == name && (has_own_ids || has_no_ids) {
                 Ok(())
             } else {
                 Err(CredentialError::Impersonation(name))
@@ -74,6 +80,27 @@ pub(crate) fn check_introduction(
         }
         PeerIdentity::Applicant(_) => Err(CredentialError::UnknownKey),
     }
+}
+
+/// Checks that this hub knows the write prefixes that were `added` to the scope of a leaf.
+pub(crate) fn check_scope(
+    shared: &Shared,
+    theirs: &PeerInfo,
+    added: &[String],
+) -> Result<(), CredentialError> {
+    let snapshot = shared.store.snapshot();
+    let Some(scope) = snapshot.state().scope(&theirs.name) else {
+        return Ok(());
+    };
+    let missing: Vec<_> = scope.missing(added).cloned().collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    // The text goes to the log, and the leaf may be stolen.
+    Err(match ScopePrefixes::new(Vec::new(), missing) {
+        Ok(missing) => CredentialError::MissingPrefix(theirs.name.clone(), missing.to_flags()),
+        Err(_) => CredentialError::Impersonation(theirs.name.clone()),
+    })
 }
 
 /// Returns true if a link with this identity may stay open.
@@ -132,10 +159,13 @@ async fn revoked(shared: &Shared, mut identity: PeerIdentity) {
 /// after each event, so that a leaf cannot respond to its lock-out by entering the member list.
 pub(crate) fn watch_registry(shared: &Shared) {
     let snapshot = shared.store.snapshot();
-    let steps = snapshot.state().partition(PartitionId::tokens()).steps;
+    let change_count = snapshot
+        .state()
+        .partition(PartitionId::tokens())
+        .change_count;
     shared
         .credentials
-        .send_if_modified(|(last, _)| replace(last, steps) != steps);
+        .send_if_modified(|(last, _)| replace(last, change_count) != change_count);
 }
 
 /// Does the same if the secrets have changed.

@@ -99,15 +99,20 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 /// Dials `address`, and runs the connection until it ends. `number` counts the refused attempts.
 pub(crate) async fn attempt(shared: &Shared, address: &str, number: usize) -> SessionEnd {
     let connecting = shared.connector.connect(address);
-    let connecting = timeout(shared.config.connect_timeout, connecting);
-    let error = match shared.stopping.run_until_cancelled(connecting).await {
-        Some(Ok(Ok(connection))) => {
+    let mut redial = shared.redial.subscribe();
+    let connected = tokio::select! {
+        () = shared.stopping.cancelled() => return SessionEnd::Unreachable,
+        // A leaf has one attempt at a time, and this one may wait in a network that it has left.
+        _ = redial.changed() => return SessionEnd::Unreachable,
+        connected = timeout(shared.config.connect_timeout, connecting) => connected,
+    };
+    let error = match connected {
+        Ok(Ok(connection)) => {
             let role = Role::Dialled { attempt: number };
             return session::run(shared, connection, role, None).await;
         }
-        Some(Ok(Err(error))) => error.to_string(),
-        Some(Err(_late)) => "connecting took too long".to_owned(),
-        None => return SessionEnd::Unreachable,
+        Ok(Err(error)) => error.to_string(),
+        Err(_late) => "connecting took too long".to_owned(),
     };
     if is_url(address) {
         // The cause is often a certificate or a proxy, which an operator must fix.

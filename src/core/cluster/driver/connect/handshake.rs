@@ -145,8 +145,12 @@ async fn introduce(
     let traffic = shared.accounts.open();
     let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
     let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
+    let scope = shared.store.own_scope();
     let hello = match purpose {
-        Purpose::Data => Message::Hello(local_hello.clone()),
+        Purpose::Data => match scope.filter(|scope| !scope.added().is_empty()) {
+            Some(scope) => Message::ScopeHello(local_hello.clone(), scope.added().to_vec()),
+            None => Message::Hello(local_hello.clone()),
+        },
         Purpose::Calls(endpoint) => Message::CallHello(local_hello.clone(), endpoint),
     };
     link.sender.send_control(Frame::encode(&hello)?);
@@ -154,16 +158,18 @@ async fn introduce(
         .await
         .map_err(|_| HandshakeError::Silent)??;
     let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
-    let (mut theirs, purpose) = match message {
-        Message::Hello(theirs) => (theirs, purpose),
-        Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint)),
+    let (mut theirs, purpose, added) = match message {
+        Message::Hello(theirs) => (theirs, purpose, Vec::new()),
+        Message::ScopeHello(theirs, added) => (theirs, purpose, added),
+        Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint), Vec::new()),
         Message::Refused(reason) if identity == PeerIdentity::Hub => {
             return Err(HandshakeError::RefusedByHub(reason));
         }
         _ => return Err(HandshakeError::NoHello),
     };
     let is_handover = purpose == Purpose::Calls(EndpointId::ReplicaIds);
-    if let Err(error) = credentials::check_introduction(shared, identity, &theirs, is_handover) {
+    let checked = credentials::check_introduction(shared, identity, &theirs, is_handover);
+    if let Err(error) = checked.and_then(|()| credentials::check_scope(shared, &theirs, &added)) {
         send_refusal(&link, &error);
         link.receiver.trust();
         let _already_refused = linger(&mut link.receiver).await;
@@ -284,7 +290,7 @@ fn check(
             shared.clocks().heard(theirs, checked.as_ref().err(), now);
             shared.confirm_time();
             checked?;
-            if theirs.metered && shared.store.snapshot().state().layout().is_some() {
+            if theirs.is_leaf && shared.store.snapshot().state().layout().is_some() {
                 return Err(Refusal::LeafWithLayout);
             }
             Ok(())

@@ -83,7 +83,12 @@ impl Refusals {
     /// whole host stays, because the host may have other peers.
     pub(crate) fn forget(&self, peer: &PeerInfo, remote: &str) {
         lock(&self.peers).remove(&key(peer));
-        lock(&self.strangers).remove(remote);
+        self.forget_stranger(remote);
+    }
+
+    /// Removes the entry of `address`. Another node there that is still refused adds it again.
+    pub(crate) fn forget_stranger(&self, address: &str) {
+        lock(&self.strangers).remove(address);
     }
 
     /// Returns the refusals of the last minutes, those with a name first.

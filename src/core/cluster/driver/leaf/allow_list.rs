@@ -15,7 +15,7 @@ use crate::driver::shared::Shared;
 
 /// Returns true if `peer` is a leaf in a cluster with a secret. Without one, anybody can be a hub.
 pub(crate) fn applies_to(shared: &Shared, peer: &PeerInfo) -> bool {
-    peer.metered && !shared.config.keyring.hub_keys().is_empty()
+    peer.is_leaf && !shared.config.keyring.hub_keys().is_empty()
 }
 
 /// Removes the reports of other nodes from `message`. Fails if no correct leaf sends the message.
@@ -52,6 +52,7 @@ pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) ->
         Message::Reset(_) if LeafId::is_scoped(leaf.replica) => {}
         Message::Hello(_)
         | Message::CallHello(..)
+        | Message::ScopeHello(..)
         | Message::Gossip { .. }
         | Message::Confirm { .. }
         | Message::Confirmed { .. }

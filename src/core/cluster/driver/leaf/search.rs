@@ -63,7 +63,7 @@ async fn request_fitness(shared: &Shared, address: &str) -> Option<(Uuid, HubFit
 pub(super) async fn ranked_hubs(shared: &Shared) -> Vec<Member> {
     let leaf = shared.store.identity().store_id;
     let mut hubs = members(shared).await;
-    hubs.retain(|member| !member.metered && member.store_id != leaf);
+    hubs.retain(|member| !member.is_leaf && member.store_id != leaf);
     hubs.sort_by_cached_key(|hub| (hub.ephemeral, rank(leaf, &hub.peer)));
     hubs
 }

@@ -4,6 +4,7 @@
 //! better one (`failover`, `failback`), or until the connection fails. After that, every second
 //! attempt goes to that hub, because mostly the node's own network was down. The others go to the
 //! other addresses in turn. The pause between two attempts grows with the length of the outage.
+//! A new network or a newly found hub ends that pause.
 //!
 //! Invariant: there is at most one attempt or connection for data at a time.
 
@@ -12,7 +13,7 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 use grapevine_util::backoff::Backoff;
 use tokio::time::{Instant, sleep_until};
 
-use super::{failback, failover, hub_choice::RankedAddresses, search};
+use super::{failback, failover, hub_choice::RankedAddresses, roaming, search};
 use crate::driver::{
     connect::dialer,
     links::session::{GOOD_AFTER, SessionEnd},
@@ -89,6 +90,15 @@ async fn connect(shared: &Shared, mut address: String, refused: usize) -> Sessio
                 end = &mut session => return moved_from.unwrap_or(end),
                 better = failback::run(shared, &mut backoff) => better,
                 fitter = failover::run(shared) => fitter,
+                () = roaming::route_lost(shared, &address) => {
+                    tracing::info!("the network of this leaf has changed, so it dials again");
+                    // This ends the link, or else the attempt to connect.
+                    if let Some(uplink) = shared.open_uplink() {
+                        uplink.sender.abort();
+                    }
+                    shared.redial.send_replace(None);
+                    return session.await;
+                }
             };
             moved_from = Some(session.await);
             better
@@ -99,6 +109,7 @@ async fn connect(shared: &Shared, mut address: String, refused: usize) -> Sessio
 /// Keeps one connection until the driver stops. The addresses can change at any time.
 pub(crate) async fn run(shared: Arc<Shared>) {
     let mut addresses = shared.addresses.clone();
+    let mut redial = shared.redial.subscribe();
     let mut rotation = Rotation::default();
     let mut outage_began = Instant::now();
     // For each address, the attempts that were refused at the handshake. They choose the secret.
@@ -126,6 +137,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                         attempts: 0,
                     };
                     outage_began = Instant::now();
+                    // What happened during this link says nothing about the next one.
+                    redial.mark_unchanged();
                     jitter = reconnect_jitter(search::members(&shared).await.len());
                 }
             }
@@ -135,7 +148,18 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         // The random part keeps the attempts from always missing a link that is up periodically.
         let pause = pause(outage_began.elapsed()).mul_f64(rand::random_range(0.6..=1.0));
         let paused = sleep_until((began + pause).max(Instant::now() + jitter));
-        shared.stopping.run_until_cancelled(paused).await;
+        tokio::select! {
+            () = shared.stopping.cancelled() => {}
+            () = paused => {}
+            () = roaming::route_found(&shared, address) => outage_began = Instant::now(),
+            _ = redial.changed() => {
+                rotation = Rotation {
+                    preferred: redial.borrow().clone().or(rotation.preferred),
+                    attempts: 0,
+                };
+                outage_began = Instant::now();
+            }
+        }
     }
 }
 

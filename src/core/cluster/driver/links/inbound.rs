@@ -57,7 +57,7 @@ impl EventLoop {
             let replica = info.replica;
             let protocol = info.version;
             tracing::info!(peer = info.name, %replica, protocol, "a peer is connected");
-            if info.metered && self.fitness != HubFitness::Fit {
+            if info.is_leaf && self.fitness != HubFitness::Fit {
                 self.send(replica, &Message::Fitness(self.fitness));
             }
             self.step(Event::PeerUp(info));

@@ -67,12 +67,12 @@ impl Peers {
         self.0.is_empty()
     }
 
-    /// Returns the peers whose links are dead because `new` has connected. A metered node has only
+    /// Returns the peers whose links are dead because `new` has connected. A leaf has only
     /// one connection, and the silence of its old one would be noticed late.
     pub(crate) fn replaced_by(&self, new: &PeerInfo) -> Vec<ReplicaId> {
         let infos = self.0.values().map(|peer| &peer.info);
         let same =
-            infos.filter(|old| new.metered && (old.store, &old.name) == (new.store, &new.name));
+            infos.filter(|old| new.is_leaf && (old.store, &old.name) == (new.store, &new.name));
         // Two copies of a directory must not replace each other in turn.
         same.map(|old| old.replica)
             .filter(|old| *old <= new.replica)

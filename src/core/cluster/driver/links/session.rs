@@ -130,13 +130,13 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
     let mut receiver = handshake.link.receiver;
     shared.counters().handshakes += 1;
     receiver.trust();
-    if ours.metered || theirs.metered {
+    if ours.is_leaf || theirs.is_leaf {
         let period = shared.config.metered_keep_alive_period;
         sender.use_short_history();
         sender.set_keep_alive_period(period);
         receiver.end_after(3 * period);
     }
-    if ours.metered {
+    if ours.is_leaf {
         shared.uplink.store(Some(Arc::new(Uplink {
             store: theirs.store,
             address: remote.clone(),
@@ -159,7 +159,7 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
         call_inbox: None,
         hub: None,
     };
-    if ours.metered || theirs.metered {
+    if ours.is_leaf || theirs.is_leaf {
         call_links::share(shared, &mut open, &theirs);
     }
     if shared

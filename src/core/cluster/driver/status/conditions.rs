@@ -46,7 +46,7 @@ impl DiskMonitor {
         self.condition = match (store.disk_fault(), before) {
             (Some(fault), _) => {
                 self.last_fault_at = Some(Instant::now());
-                let hubs = peers.infos().filter(|(info, _)| !info.metered);
+                let hubs = peers.infos().filter(|(info, _)| !info.is_leaf);
                 self.sources.extend(hubs.map(|(info, _)| info.store));
                 Some(fault)
             }

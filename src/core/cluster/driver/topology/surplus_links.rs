@@ -26,7 +26,7 @@ const DUPLICATE_CLOSED_AFTER: Duration = Duration::from_secs(15);
 
 impl EventLoop {
     pub(crate) fn follow_overlay(&mut self, mut hubs: BTreeMap<ReplicaId, Hub>) {
-        let is_hub = !self.shared.config.local.metered;
+        let is_hub = !self.shared.config.local.is_leaf;
         let Some(us) = self.shared.store.replica().filter(|_| is_hub) else {
             return;
         };

@@ -148,7 +148,7 @@ impl CounterCommand {
                 Ok((counter.delete(edit.dot, edit.time), Reply::Deleted))
             }),
             Self::Purge => {
-                writer.replace(id, now_ms, &mut |edit| {
+                writer.replace(id, now_ms, |edit| {
                     check(edit.entity)?;
                     let map = OrMapView::new(edit.entity);
                     Ok(map.write(edit.dot, edit.time, now_ms).touch().finish())

@@ -3,12 +3,11 @@
 use std::fmt::Debug;
 
 use grapevine_api::FieldNumber;
-use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
+use grapevine_crdt::raw::{Entity, OrMapView};
 use grapevine_model::{
-    EntityId,
+    EntityId, Mutation,
     conflict::Settlement,
     map::{self, Map, Patch},
-    merged,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
@@ -152,14 +151,9 @@ fn no_conflict() -> ServiceError {
 }
 
 /// Returns `cells` and a reply with the changed map.
-fn reply(
-    entity: &Entity,
-    cells: Vec<FieldCell>,
-    now_ms: u64,
-    is_new: bool,
-) -> (Vec<FieldCell>, Reply) {
-    let after = merged(entity, &cells);
-    let map = Map::read(&after, now_ms);
+fn reply(entity: &Entity, cells: Mutation, now_ms: u64, is_new: bool) -> (Mutation, Reply) {
+    let after = cells.after(entity);
+    let map = Map::read(after, now_ms);
     let reply = Reply::Map {
         fields: if after.is_large() {
             MapFields::Large(after.clone(), now_ms)

@@ -3,7 +3,6 @@
 use grapevine_api::{MapEntry, SchemaError};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, json_size::MAX_ITEM_BYTES, map::Map, rfc3339};
-use serde_json::{Value, json};
 
 use crate::{MAX_REPORTED_ERRORS, RecordSchemas, ServiceError, VersionSigner, to_api};
 
@@ -17,7 +16,7 @@ pub fn listed_entry(
     map: &Map<'_>,
     is_user: bool,
 ) -> Result<Vec<u8>, ServiceError> {
-    let mut entry = map_entry(signer, id, entity, map);
+    let mut entry = map_entry(signer, id, entity, map, map.to_json());
     if schemas.applies_to(id.key()) {
         // A damaged schema must not make its records unreadable.
         let errors = schemas.errors(id.key(), &entry.fields.clone().into());
@@ -39,28 +38,21 @@ pub fn listed_entry(
 }
 
 /// Returns `map`, which `entity` shows, with everything that is known of it.
-pub(super) fn map_entry(
+pub(super) fn map_entry<F>(
     signer: &VersionSigner,
     id: &EntityId,
     entity: &Entity,
     map: &Map<'_>,
-) -> MapEntry {
+    fields: F,
+) -> MapEntry<F> {
     let conflicts = map.conflicts();
     MapEntry {
         key: id.key().to_owned(),
-        fields: map.to_json(),
+        fields,
         conflicts: conflicts.count() as u64,
         errors: Vec::new(),
         updated_at: rfc3339(map.updated()),
         expires_at: map.expires_ms.map(to_api::time),
         version: signer.version(id, entity, conflicts.hidden_values()),
     }
-}
-
-/// Returns `entry` as JSON, without a copy of its fields.
-pub(super) fn entry_json(mut entry: MapEntry) -> Value {
-    let fields = std::mem::take(&mut entry.fields);
-    let mut json = json!(entry);
-    json["fields"] = fields.into();
-    json
 }

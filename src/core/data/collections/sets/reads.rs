@@ -13,9 +13,13 @@ use crate::{Page, PageBuilder, PageRequest, Reader, ServiceError, Tag, read_set,
 impl Reader {
     /// Returns a set without its members, and its tag.
     pub fn set(&self, key: &SetKey) -> Result<(SetEntry, Tag), ServiceError> {
-        self.caller.check(&key.id())?;
+        let id = key.id();
+        self.caller.check(&id)?;
         let state = read_set(&self.view, key, self.now_ms)?;
-        let tag = set_tag(&state).ok_or_else(no_set)?;
+        let tag = set_tag(&state);
+        let audited = self.caller.begin_read("get").with_entity(&id);
+        audited.end_read(tag.is_some().into());
+        let tag = tag.ok_or_else(no_set)?;
         let entry = SetEntry {
             key: key.text().to_owned(),
             size: state.size(),
@@ -38,35 +42,36 @@ impl Reader {
         limit: usize,
         render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
-        self.caller.check(&key.id())?;
+        let id = key.id();
+        self.caller.check(&id)?;
         if after
             .as_ref()
             .is_some_and(|after| !after.starts_with(&key.prefix()))
         {
             return Err(ServiceError::foreign_cursor());
         }
-        self.caller
-            .long_read(move || {
-                let state = read_set(&self.view, &key, self.now_ms)?;
-                if state.size() == 0 {
-                    return Ok(Page::default());
-                }
-                let mut page = PageBuilder::new(limit);
-                let mut take = |id: EntityId, row: EntityRow<'_>| {
-                    page.take(id.key(), || {
-                        if row.is_hidden() {
-                            return Ok(None);
-                        }
-                        let entity = row.read()?;
-                        let member = Member::read(id.key(), &entity);
-                        let member = member.filter(|_| state.contains(&entity));
-                        member.as_ref().map(&render).transpose()
-                    })
-                };
-                list_members(&self.view, &key, after.as_deref(), &mut take)?;
-                page.finish()
-            })
-            .await
+        let audited = self.caller.begin_read("list").with_entity(&id);
+        let page = self.caller.long_read(move || {
+            let state = read_set(&self.view, &key, self.now_ms)?;
+            if state.size() == 0 {
+                return Ok(Page::default());
+            }
+            let mut page = PageBuilder::new(limit);
+            let mut take = |id: EntityId, row: EntityRow<'_>| {
+                page.take(id.key(), || {
+                    if row.is_hidden() {
+                        return Ok(None);
+                    }
+                    let entity = row.read()?;
+                    let member = Member::read(id.key(), &entity);
+                    let member = member.filter(|_| state.contains(&entity));
+                    member.as_ref().map(&render).transpose()
+                })
+            };
+            list_members(&self.view, &key, after.as_deref(), &mut take)?;
+            page.finish()
+        });
+        audited.record_page(page.await)
     }
 
     /// Lists the sets that have members.
@@ -76,7 +81,9 @@ impl Reader {
         render: impl Fn(&SetEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         let ranges = self.caller.narrow_list(Collection::Sets, &request.prefix)?;
-        self.page(request.limit, move |reader| {
+        let audited = self.caller.begin_read("list");
+        let audited = audited.with_prefix(Some(Collection::Sets), &request.prefix);
+        let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let take = |page: &mut PageBuilder, name: &str| {
                 page.take(name, || {
@@ -96,7 +103,7 @@ impl Reader {
                     .list_families(listing, &mut |name| take(page, name))?)
             })?;
             page.finish()
-        })
-        .await
+        });
+        audited.record_page(page.await)
     }
 }

@@ -44,7 +44,9 @@ impl Reader {
             (MessageOrder::Newest, Some(after)) => (false, since, after),
             (MessageOrder::Oldest | MessageOrder::Newest, None) => (false, since, end),
         };
-        self.page(request.limit, move |reader| {
+        let audited = self.caller.begin_read("list");
+        let audited = audited.with_prefix(Some(Collection::Topics), &prefix);
+        let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let mut range = Range::in_family_of(&topic.settings_id(), &from, &to);
             range.exclusive = exclusive;
@@ -62,22 +64,27 @@ impl Reader {
                 MessageOrder::Newest => list_range_reversed(&reader.view, &range, &mut take)?,
             }
             page.finish()
-        })
-        .await
+        });
+        audited.record_page(page.await)
     }
 
     /// Returns how many messages a topic keeps, and for how long.
     pub async fn topic(self, topic: Topic) -> Result<TopicSettings, ServiceError> {
-        self.page(1, move |reader| {
-            let settings = reader.topic_settings(&topic)?;
-            let mut budget = MAX_SKIPPED_MESSAGES;
-            if !topic_exists(&reader.view, &topic, &mut budget)? {
-                let detail = "there is no topic with this key";
-                return Err(ServiceError::NotFound(detail.to_owned()));
-            }
-            Ok(settings)
-        })
-        .await
+        let audited = self.caller.begin_read("get");
+        let mut audited = audited.with_key(Some(Collection::Topics), topic.name());
+        let settings = self
+            .page(1, move |reader| {
+                let settings = reader.topic_settings(&topic)?;
+                let mut budget = MAX_SKIPPED_MESSAGES;
+                if !topic_exists(&reader.view, &topic, &mut budget)? {
+                    let detail = "there is no topic with this key";
+                    return Err(ServiceError::NotFound(detail.to_owned()));
+                }
+                Ok(settings)
+            })
+            .await;
+        audited.add_items(settings.is_ok().into());
+        audited.record(settings)
     }
 
     fn topic_settings(&self, topic: &Topic) -> Result<TopicSettings, ServiceError> {
@@ -91,7 +98,9 @@ impl Reader {
         let ranges = self
             .caller
             .narrow_list(Collection::Topics, &request.prefix)?;
-        self.page(request.limit, move |reader| {
+        let audited = self.caller.begin_read("list");
+        let audited = audited.with_prefix(Some(Collection::Topics), &request.prefix);
+        let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let mut budget = MAX_SKIPPED_MESSAGES;
             let mut take = |page: &mut PageBuilder, name: &str| {
@@ -108,8 +117,8 @@ impl Reader {
                     .list_families(listing, &mut |name| take(page, name))?)
             })?;
             page.finish()
-        })
-        .await
+        });
+        audited.record_page(page.await)
     }
 }
 

@@ -114,6 +114,7 @@ fn replies(outcomes: Vec<Outcome>) -> String {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn commands_in_one_commit_and_their_retries_get_the_same_replies_as_one_by_one() {
     let choices = [
         count(0, 1),

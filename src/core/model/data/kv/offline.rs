@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::raw::{
-    Deadline, Entity, FieldCell, FieldKey, LwwMapView, OfflineWrite, OrMapView, Timestamp,
+    Deadline, Entity, FieldKey, LwwMapView, OfflineWrite, OrMapView, Timestamp,
 };
 use serde_json::{Value, json};
 
 use super::{EncodedValue, KeyValue};
 use crate::{
-    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit,
+    EditOutcome, EntityVersion, MergeContext, Mutation, OfflineEdit, OfflineOperation, WinningEdit,
     json_size::{MAX_ESCAPED_BYTES, MAX_EXPANSION, json_bytes},
     merged,
     offline_edit::apply_once,
@@ -37,7 +37,7 @@ impl OfflineOperation for Operation {
         edit: &OfflineEdit,
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
-    ) -> (Vec<FieldCell>, EditOutcome) {
+    ) -> (Mutation, EditOutcome) {
         let dot = context.dot;
         let bytes = self.0.as_deref();
         let (mut cells, outcome) =

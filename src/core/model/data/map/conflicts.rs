@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD,
-    data::conflict::{Conflict, ConflictPosition, Settlement, Version},
+    data::conflict::{Conflict, ConflictPosition, DuplicateFilter, Settlement, Version},
     offline_edit::Duplicates,
 };
 
@@ -262,7 +262,15 @@ impl<'a> MapConflicts<'a> {
     /// Returns the number of conflicts.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.iter().count()
+        self.distinct().count()
+    }
+
+    /// Like [`Self::iter`], as users see the conflicts: an edit that two nodes have applied is one.
+    pub fn distinct(&self) -> impl Iterator<Item = LostValue<'_>> {
+        let mut filter = DuplicateFilter::default();
+        self.iter().filter(move |lost| {
+            filter.is_first(lost.position(), || lost.values().0.to_string().into_bytes())
+        })
     }
 
     /// Returns the conflicts, for a version.
@@ -337,6 +345,7 @@ impl<'a> MapConflicts<'a> {
                 }
             }
         }
+        Duplicates::new(map.entity()).add_to(&mut staying);
         Some((lost, staying))
     }
 

@@ -2,9 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use grapevine_crdt::raw::{
-    Cell, FieldCell, FieldKey, LazyOrMap, OfflineWrite, OrMapView, OrMapWrite, Path,
-};
+use grapevine_crdt::raw::{Cell, FieldKey, LazyOrMap, OfflineWrite, OrMapView, OrMapWrite, Path};
 use serde_json::Value;
 
 use super::{
@@ -13,7 +11,7 @@ use super::{
     tree::{Tree, field_value},
 };
 use crate::{
-    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit, merged,
+    EditOutcome, EntityVersion, MergeContext, Mutation, OfflineEdit, OfflineOperation, WinningEdit,
     offline_edit::apply_once, rfc3339,
 };
 
@@ -58,17 +56,17 @@ impl OfflineOperation for Operation {
         edit: &OfflineEdit,
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
-    ) -> (Vec<FieldCell>, EditOutcome) {
+    ) -> (Mutation, EditOutcome) {
         let entity = context.entity;
         let dot = context.dot;
         let now_ms = context.time.unix_ms();
         apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
             let before = LazyOrMap::new(entity, now_ms);
-            let (mut cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
+            let (cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
                 self.write(write, edit, context);
             });
-            let after = merged(entity, &cells);
-            let state = LazyOrMap::new(&after, now_ms);
+            let cells = Mutation::from(cells);
+            let state = LazyOrMap::new(cells.after(entity), now_ms);
             let mut after = self.view(&state);
             let mut conflicts = MapConflicts::from_view(&after, now_ms);
             if conflicts.has_hidden_creation(dot) {
@@ -78,7 +76,7 @@ impl OfflineOperation for Operation {
             }
             let unremoved = self.unremoved_values(&after, now_ms);
             if !unremoved.is_empty() && self.is_blind_removal(edit, context) {
-                return (Vec::new(), EditOutcome::without_version());
+                return (Mutation::default(), EditOutcome::without_version());
             }
             let mut later: Vec<_> = conflicts
                 .iter()
@@ -90,18 +88,22 @@ impl OfflineOperation for Operation {
                 // An object that seems removed may not have arrived yet.
                 later.retain(|winner| winner.at.is_some());
             }
-            if cells.is_empty() {
-                if later.is_empty() {
-                    return (cells, EditOutcome::AlreadyThere);
-                }
-                // The edit cancels nothing, but it has a result, so it leaves its marker.
-                cells = after.write(dot, context.time, now_ms).touch().finish();
+            if cells.is_empty() && later.is_empty() {
+                return (Mutation::default(), EditOutcome::AlreadyThere);
             }
-            if later.is_empty() || after.exists(now_ms) {
-                (cells, EditOutcome::Applied(later))
+            let outcome = if later.is_empty() || after.exists(now_ms) {
+                EditOutcome::Applied(later)
             } else {
-                (cells, EditOutcome::Hidden(later))
+                EditOutcome::Hidden(later)
+            };
+            if cells.is_empty() {
+                // The edit cancels nothing, but it has a result, so it leaves its marker.
+                let touch = after.write(dot, context.time, now_ms).touch().finish();
+                return (touch.into(), outcome);
             }
+            drop((conflicts, after));
+            drop(state);
+            (cells, outcome)
         })
     }
 }

@@ -64,10 +64,12 @@ fn patch(json: &Value) -> Patch {
 }
 
 fn fields(entity: &Entity) -> Value {
-    Map::read(entity, 0)
-        .map(|map| map.to_json())
-        .unwrap_or_default()
-        .into()
+    let Some(map) = Map::read(entity, 0) else {
+        return json!({});
+    };
+    let fields = map.to_json().into();
+    assert_eq!(json!(map.to_response()), fields);
+    fields
 }
 
 fn conflicts(entity: &Entity) -> Vec<Conflict> {

@@ -1,9 +1,15 @@
 //! Reads a map.
 
-use grapevine_crdt::raw::{Entity, LazyOrMap, Timestamp};
+use std::collections::BTreeMap;
+
+use grapevine_crdt::raw::{Dot, Entity, LazyOrMap, Timestamp};
 use serde_json::{Map as Object, Value};
 
-use super::{FieldValue, MapConflicts, tree::field_value};
+use super::{
+    FieldJson, FieldValue, MapConflicts,
+    raw_json::checked_json,
+    tree::{Tree, field_value},
+};
 
 /// A map that exists.
 #[derive(Clone, Debug)]
@@ -75,6 +81,39 @@ impl<'a> Map<'a> {
         self.fields()
             .map(|(name, value)| (name.to_owned(), value.into_json()))
             .collect()
+    }
+
+    /// Like [`Self::to_json`], for a response: it parses no value that has nothing to merge.
+    #[must_use]
+    pub fn to_response(&self) -> BTreeMap<&'a str, FieldJson<'a>> {
+        let map = self.state.whole();
+        let stored = |name| {
+            let json = checked_json(
+                map.get(name, self.now_ms)
+                    .filter(|field| field.sum == 0)?
+                    .bytes?,
+            )?;
+            Tree::is_single_value(map, name, self.now_ms).then_some(FieldJson::Stored(json))
+        };
+        let built = |name| Some(FieldJson::Built(self.get(name)?.into_json()));
+        let names = map.names(self.now_ms).into_iter();
+        names
+            .filter_map(|name| Some((name, stored(name).or_else(|| built(name))?)))
+            .collect()
+    }
+
+    /// Returns true if each value of the write `dot` is the whole visible value of its field. So
+    /// none is hidden, has expired, or merges with another write.
+    #[must_use]
+    pub fn shows_plainly(&self, dot: Dot) -> bool {
+        let map = self.state.whole();
+        // At the time 0, nothing has expired yet.
+        let is_written = |name: &&str| map.writes(name, 0).any(|entry| entry.cell.dot == dot);
+        map.names(0).into_iter().filter(is_written).all(|name| {
+            let field = map.get(name, self.now_ms);
+            Tree::is_single_value(map, name, 0)
+                && field.is_some_and(|field| field.bytes.is_some() && field.sum == 0)
+        })
     }
 
     /// Returns the time of the newest value or increment.

@@ -7,7 +7,9 @@ use grapevine_crdt::raw::{
 };
 
 use super::{MEMBER, SetKey, stored};
-use crate::{EditOutcome, MergeContext, OfflineEdit, OfflineOperation, offline_edit::apply_once};
+use crate::{
+    EditOutcome, MergeContext, Mutation, OfflineEdit, OfflineOperation, offline_edit::apply_once,
+};
 
 /// An offline edit of a set.
 #[derive(Debug)]
@@ -35,7 +37,7 @@ impl OfflineOperation for Operation {
         edit: &OfflineEdit,
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
-    ) -> (Vec<FieldCell>, EditOutcome) {
+    ) -> (Mutation, EditOutcome) {
         let field = FieldKey::Attribute(MEMBER.to_owned());
         let dot = context.dot;
         apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {

@@ -36,6 +36,9 @@ use crate::{
 /// full.
 const MAX_RUN_BYTES: usize = 64 * 1_024;
 
+/// A smaller pack is joined with the next one. This is less than the halves of a split.
+const MIN_PACK_BYTES: usize = MAX_PACK_BYTES * 2 / 5;
+
 /// A value in a pack.
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
@@ -285,12 +288,10 @@ impl<'t, 'txn> Merger<'t, 'txn> {
         let entity = value.filter(|_| table == Table::Entities);
         let entity = entity.map(|row| with_checksum(table.name(), key, row));
         let value = entity.as_deref().or(value);
-        let is_open = match &self.end {
-            Some(Bound::Excluded(end)) => key < end.as_slice(),
-            Some(Bound::Included(_) | Bound::Unbounded) => true,
-            None => false,
-        };
-        if !is_open {
+        if !self.is_open(key) {
+            self.join_next_if_small()?;
+        }
+        if !self.is_open(key) {
             self.open(key)?;
         }
         let before = self.merge_until(Some(key));
@@ -310,8 +311,33 @@ impl<'t, 'txn> Merger<'t, 'txn> {
 
     /// Writes everything that is left.
     pub(crate) fn finish(mut self) -> Result<(), StorageError> {
+        self.join_next_if_small()?;
         self.merge_until(None);
         self.write(true)
+    }
+
+    /// Returns true if `key` belongs to the open pack.
+    fn is_open(&self, key: &[u8]) -> bool {
+        match &self.end {
+            Some(Bound::Excluded(end)) => key < end.as_slice(),
+            Some(Bound::Included(_) | Bound::Unbounded) => true,
+            None => false,
+        }
+    }
+
+    /// Opens the next pack too, if the open one has become small. Otherwise deletions of scattered
+    /// keys would only leave gaps in the pages, and free none of them.
+    fn join_next_if_small(&mut self) -> Result<(), StorageError> {
+        self.merge_until(None);
+        let rows = self.run.rows.len();
+        if let Some(Bound::Excluded(next)) = &self.end
+            && rows > 0
+            && self.run.length(0..rows) < MIN_PACK_BYTES
+            && self.run.key(rows - 1).first() == next.first()
+        {
+            self.open(&next.clone())?;
+        }
+        Ok(())
     }
 
     /// Opens the pack for `key`.

@@ -11,7 +11,7 @@ use grapevine_util::mutex::lock;
 use redb::StorageError;
 
 /// The size of a page of redb.
-pub(super) const PAGE_BYTES: usize = 4_096;
+pub(crate) const PAGE_BYTES: usize = 4_096;
 
 /// One step compares 2 MiB, because Linux may not drop a smaller part from its page cache.
 const STEP_PAGES: usize = 512;

@@ -71,7 +71,7 @@ struct StoredPartition {
     digest: u128,
     unclaimed: u64,
     unclaimed_hash: u128,
-    steps: u64,
+    change_count: u64,
     garbage: u64,
     remembered: u64,
     remembered_bytes: u64,
@@ -137,7 +137,7 @@ impl StateRows {
             state.digest = stored.digest;
             state.unclaimed = stored.unclaimed;
             state.unclaimed_hash = stored.unclaimed_hash;
-            state.steps = stored.steps;
+            state.change_count = stored.change_count;
             state.garbage = stored.garbage;
             state.remembered = stored.remembered;
             state.remembered_bytes = stored.remembered_bytes;
@@ -241,7 +241,7 @@ impl<'txn> StateWriter<'txn> {
             digest: state.digest,
             unclaimed: state.unclaimed,
             unclaimed_hash: state.unclaimed_hash,
-            steps: state.steps,
+            change_count: state.change_count,
             garbage: state.garbage,
             remembered: state.remembered,
             remembered_bytes: state.remembered_bytes,

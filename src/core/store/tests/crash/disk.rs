@@ -179,10 +179,6 @@ impl Disk for CrashDisk {
             .create_with_backend(backend)
     }
 
-    fn has_space(&self, _directory: &Path, _pending: u64) -> bool {
-        true
-    }
-
     fn check_space(&self, _directory: &Path, _longest: u64) -> Result<(), Error> {
         Ok(())
     }

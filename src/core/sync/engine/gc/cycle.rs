@@ -36,8 +36,9 @@ pub(crate) struct Gc {
     next: usize,
     /// When the next cycle begins.
     due_ms: u64,
-    /// For each partition, what was stable at its last collection, and its `steps` after that. If
-    /// both are unchanged, there is nothing new to collect.
+    /// For each partition, what was stable at its last collection, and its change count before
+    /// that. If both are unchanged, there is nothing new to collect. The count after a collection
+    /// would not do, because it can include a later write that the collection has not seen.
     done: BTreeMap<PartitionId, (VersionVector, u64)>,
     /// True if a cycle has been due since this node first met a member.
     has_had_contact: bool,
@@ -140,12 +141,13 @@ impl Gc {
                 continue;
             }
             let done = self.done.get(&partition);
-            let is_unchanged =
-                done.is_some_and(|(at, steps)| *at == stable && *steps == state.steps);
+            let is_unchanged = done.is_some_and(|(at, change_count)| {
+                *at == stable && *change_count == state.change_count
+            });
             if is_unchanged {
                 continue;
             }
-            let before = (stable.clone(), state.steps);
+            let before = (stable.clone(), state.change_count);
             self.done.insert(partition, before);
             self.in_flight = Some(partition);
             transfers.forget_interrupted(partition);
@@ -173,8 +175,6 @@ impl Gc {
             self.in_flight = None;
             if !succeeded {
                 self.done.remove(&partition);
-            } else if let Some((_, steps)) = self.done.get_mut(&partition) {
-                *steps = step.view.partition(partition).steps;
             }
             self.collect(step, cluster, transfers);
         }

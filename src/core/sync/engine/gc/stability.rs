@@ -46,6 +46,9 @@ pub(crate) struct StabilityTracker {
     blocked: BTreeMap<ReplicaId, (BlockCause, u64)>,
     /// The members that block the current cycle.
     found: BTreeMap<ReplicaId, BlockCause>,
+    /// The members and serials of the reports that name no unread member, as far as the current
+    /// cycle has checked that. It takes a time that grows with the fleet, so it is done only once.
+    read_reports: BTreeSet<(ReplicaId, u64)>,
     /// The partitions in which the current cycle may collect nothing.
     blocked_partitions: PartitionSet,
     /// Two older copies of the partitions, to find members that are behind. The second is the older
@@ -110,7 +113,7 @@ impl StabilityTracker {
             // Its bundles have no reports. The writes in the GC frontier of a hub are stable.
             Some(at_start.frontier.vector.clone())
         } else {
-            self.stable_by_reports(cluster, view, partition, at_start)
+            self.stable_by_reports(cluster, view, partition, at_start, has_garbage)
         };
         self.record_stable(partition, stable.as_ref().filter(|_| may_collect));
         if let Some(found) = found_before {
@@ -126,13 +129,15 @@ impl StabilityTracker {
     }
 
     /// Returns the writes that every member has received and that this node had when the cycle
-    /// began. Returns `None` if a member blocks the partition.
+    /// began. Returns `None` if a member blocks the partition. With `lists_blockers`, it goes on to
+    /// find all such members.
     fn stable_by_reports(
         &mut self,
         cluster: &ClusterState,
         view: &dyn View,
         partition: PartitionId,
         at_start: &Arc<PartitionState>,
+        lists_blockers: bool,
     ) -> Option<VersionVector> {
         let rules = cluster.config.rules;
         let mut stable = at_start.vector.clone();
@@ -156,11 +161,11 @@ impl StabilityTracker {
             let stored = cluster.reports.stored(*member);
             let report = stored.and_then(|stored| Some((stored, stored.current_vectors()?)));
             // It may know members that we do not know.
+            let is_read = report.is_some_and(|(stored, vectors)| {
+                self.has_read_members(cluster, &stored.report, vectors)
+            });
             let is_ahead = |vectors: &[KnownVector]| {
-                !cluster
-                    .members
-                    .has_read(vectors[PartitionId::member_list().index()].vector())
-                    || !state.vector.includes(vectors[partition.index()].vector())
+                !is_read || !state.vector.includes(vectors[partition.index()].vector())
             };
             let has_partition = |stored: &StoredReport| {
                 let status = stored.report.shards.as_ref().map(|shards| shards.status);
@@ -226,6 +231,9 @@ impl StabilityTracker {
                 }
             };
             if let Some(why) = why {
+                if !lists_blockers {
+                    return None;
+                }
                 clear = false;
                 let found = self.found.entry(*member).or_insert(why);
                 *found = (*found).min(why);
@@ -235,6 +243,20 @@ impl StabilityTracker {
             .into_iter()
             .map(|(writer, seq)| (writer, stable.get(writer).min(seq)));
         clear.then(|| stable.with(lowered))
+    }
+
+    /// Returns true if this node has read all entries of the member list that a report covers.
+    fn has_read_members(
+        &mut self,
+        cluster: &ClusterState,
+        report: &Report,
+        vectors: &[KnownVector],
+    ) -> bool {
+        let key = (report.origin, report.serial);
+        let member_list = vectors[PartitionId::member_list().index()].vector();
+        let is_read = self.read_reports.contains(&key) || cluster.members.has_read(member_list);
+        self.read_reports.extend(is_read.then_some(key));
+        is_read
     }
 
     /// Returns the writes of a partition that our hub has found stable, if this node may rely on
@@ -284,6 +306,7 @@ impl StabilityTracker {
     }
 
     pub(super) fn end_cycle(&mut self, cluster: &ClusterState, now_ms: u64) {
+        self.read_reports.clear();
         let found = std::mem::take(&mut self.found);
         let since = |replica: &ReplicaId| {
             let before = self.blocked.get(replica);

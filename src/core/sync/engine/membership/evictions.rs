@@ -159,7 +159,7 @@ impl Evictions {
         let evicted = &self.evicted;
         let has_returned =
             |store| evicted.contains_key(&store) && !list.evicted.contains_key(&store);
-        for peer in peers.iter_up().filter(|peer| peer.is_metered) {
+        for peer in peers.iter_up().filter(|peer| peer.has_metered_link) {
             peer.recheck |= has_returned(us) || has_returned(peer.store);
         }
         self.evicted = Arc::clone(&list.evicted);

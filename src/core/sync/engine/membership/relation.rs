@@ -32,7 +32,7 @@ pub(crate) fn with_peer(cluster: &ClusterState, replica: ReplicaId) -> Relation 
 /// never goes first, because it sees only its hub, and the fleet must not wait for its link.
 fn goes_first(cluster: &ClusterState) -> bool {
     let us = cluster.config.store;
-    if cluster.config.metered || !cluster.evictions.is_inside(us) {
+    if cluster.config.is_leaf || !cluster.evictions.is_inside(us) {
         return false;
     }
     let reachable = cluster.reports.topology().reachable();

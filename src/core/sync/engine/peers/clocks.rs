@@ -257,7 +257,7 @@ mod tests {
             http: String::new(),
             // All peers are behind NAT.
             peer: "192.168.0.2:7901".to_owned(),
-            metered: false,
+            is_leaf: false,
             is_time_source: false,
             ephemeral: false,
             unix_ms: (START_MS + now.monotonic_ms).saturating_add_signed(offset_ms),

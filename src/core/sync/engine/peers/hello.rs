@@ -114,7 +114,7 @@ pub fn check_hello(
         });
     }
     let ahead_ms = theirs.clock.unix_ms().saturating_sub(ours.unix_ms);
-    let max_ahead_ms = if theirs.metered && theirs.clock.unix_ms() > ours.clock.unix_ms() {
+    let max_ahead_ms = if theirs.is_leaf && theirs.clock.unix_ms() > ours.clock.unix_ms() {
         MAX_LEAF_CLOCK_AHEAD_MS
     } else {
         MAX_CLOCK_AHEAD_MS
@@ -143,7 +143,7 @@ mod tests {
             store: uuid::Uuid::nil(),
             http: "127.0.0.1:7000".to_owned(),
             peer: "127.0.0.1:7001".to_owned(),
-            metered: false,
+            is_leaf: false,
             is_time_source: false,
             ephemeral: false,
             unix_ms,

@@ -78,7 +78,7 @@ pub(crate) struct Peer {
     /// The id of its store. All incarnations share it.
     pub(crate) store: Uuid,
     /// True if the bytes on the link to it cost money.
-    pub(crate) is_metered: bool,
+    pub(crate) has_metered_link: bool,
     /// True if it is a leaf, and this node is its hub.
     pub(crate) is_leaf: bool,
     /// Set if it is a leaf with a key. The handshake has checked its name and its ids.
@@ -342,9 +342,9 @@ impl Peers {
             up: true,
             store: info.store,
             hello_unix_ms: info.unix_ms,
-            is_metered: info.metered || we_are_leaf,
-            is_leaf: info.metered && !we_are_leaf,
-            leaf_id: (info.metered && LeafId::is_leaf(info.replica))
+            has_metered_link: info.is_leaf || we_are_leaf,
+            is_leaf: info.is_leaf && !we_are_leaf,
+            leaf_id: (info.is_leaf && LeafId::is_leaf(info.replica))
                 .then(|| LeafId::new(&info.name)),
             last_heard_ms: now.monotonic_ms,
             pushes_applying: peer.pushes_applying,

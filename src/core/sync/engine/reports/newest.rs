@@ -179,6 +179,7 @@ impl Reports {
             from,
             is_outdated: false,
             received_ms: step.now.monotonic_ms,
+            compared_ms: step.now.monotonic_ms,
         };
         if is_short {
             stored.decode_short(&self.history, &Snapshot::from_view(step.view));
@@ -217,6 +218,7 @@ impl Reports {
             from: None,
             is_outdated: false,
             received_ms: step.now.monotonic_ms,
+            compared_ms: step.now.monotonic_ms,
         };
         self.stored.insert(stored.report.origin, stored);
     }
@@ -285,7 +287,11 @@ impl Reports {
             if stored.report.is_short() {
                 stored.decode_short(&self.history, &current);
             } else if stored.report.scoped_leaf().is_some() {
-                stored.compare_scoped(&projections.view(step.view, *origin));
+                let now_ms = step.now.monotonic_ms;
+                if self.topology.is_reachable(*origin) || stored.is_comparison_due(now_ms) {
+                    stored.compare_scoped(&projections.view(step.view, *origin));
+                    stored.compared_ms = now_ms;
+                }
             } else if stored.vectors.is_none() {
                 let report = &stored.report;
                 let cut = &stored.report.cut;

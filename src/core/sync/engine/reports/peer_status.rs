@@ -10,8 +10,9 @@ use super::stored::StoredReport;
 use crate::{
     ShardStatus,
     engine::{
-        Backlog, BundleLiveness, Now, PeerStatus, Snapshot, View, cluster_state::ClusterState,
-        membership::bundles, peers::peer::Peer, shards::replicas, transfer::scope,
+        Backlog, BundleLiveness, LastContact, Now, PeerStatus, Snapshot, View,
+        cluster_state::ClusterState, membership::bundles, peers::peer::Peer, shards::replicas,
+        transfer::scope,
     },
 };
 
@@ -19,37 +20,73 @@ use crate::{
 /// moved for this long, in milliseconds. It is longer than a metered link keeps reports back.
 pub const STALLED_AFTER_MS: u64 = 120_000;
 
-/// Returns the state of each node that was up since the start or has reported, ordered by
+/// Returns the state of each selected node that was up since the start or has reported, ordered by
 /// replica id.
-pub(crate) fn list(cluster: &ClusterState, view: &dyn View, now: Now) -> Vec<PeerStatus> {
-    let mut known: Vec<_> = cluster.peers.all().collect();
-    known.extend(cluster.reports.iter().map(|stored| stored.report.origin));
-    known.sort_unstable();
-    known.dedup();
-    known.retain(|replica| Some(*replica) != view.replica());
-    let liveness_by_bundles = bundles::liveness(cluster, view);
+pub(crate) fn list(
+    cluster: &ClusterState,
+    view: &dyn View,
+    now: Now,
+    is_selected: impl Fn(ReplicaId) -> bool,
+) -> Vec<PeerStatus> {
     let disputed = replicas::disputed(cluster, view);
-    let status = |replica| {
-        let mut status = status_of(cluster, view, now, replica);
+    let status = |(replica, contact)| {
+        let mut status = status_of(cluster, view, now, replica, contact);
         let present = cluster
             .reports
             .shard_status(replica)
             .map_or(PartitionSet::EMPTY, |status| status.present);
         status.replicas_agree = disputed.intersection(present).is_empty();
+        status
+    };
+    let known = last_contacts(cluster, view, now).into_iter();
+    known
+        .filter(|(replica, _)| is_selected(*replica))
+        .map(status)
+        .collect()
+}
+
+/// Returns the last contact with each node that was up since the start or has reported.
+pub(crate) fn last_contacts(
+    cluster: &ClusterState,
+    view: &dyn View,
+    now: Now,
+) -> BTreeMap<ReplicaId, LastContact> {
+    let liveness_by_bundles = bundles::liveness(cluster, view);
+    let contact = |replica| {
         // A connection shows more than an older bundle.
         let is_newer = |liveness: &BundleLiveness| {
             let age_ms = now.unix_ms.saturating_sub(liveness.exported_unix_ms);
-            status
-                .last_heard_ms
-                .is_none_or(|heard_ms| age_ms < heard_ms)
+            last_heard_ms(cluster, now, replica).is_none_or(|heard_ms| age_ms < heard_ms)
         };
-        status.bundle = liveness_by_bundles.get(&replica).copied().filter(is_newer);
-        status
+        LastContact {
+            reported_unix_ms: cluster.reports.get(replica).map(|report| report.serial),
+            bundle: liveness_by_bundles.get(&replica).copied().filter(is_newer),
+        }
     };
-    known.into_iter().map(status).collect()
+    let origins = cluster.reports.iter().map(|stored| stored.report.origin);
+    let known = cluster.peers.all().chain(origins);
+    known
+        .filter(|replica| Some(*replica) != view.replica())
+        .map(|replica| (replica, contact(replica)))
+        .collect()
 }
 
-fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: ReplicaId) -> PeerStatus {
+/// Returns how long ago a node was last reachable, in milliseconds.
+fn last_heard_ms(cluster: &ClusterState, now: Now, replica: ReplicaId) -> Option<u64> {
+    if cluster.reports.topology().is_reachable(replica) {
+        return Some(0);
+    }
+    let since_ms = cluster.reports.away_since(&cluster.peers, replica)?;
+    Some(now.monotonic_ms.saturating_sub(since_ms))
+}
+
+fn status_of(
+    cluster: &ClusterState,
+    view: &dyn View,
+    now: Now,
+    replica: ReplicaId,
+    contact: LastContact,
+) -> PeerStatus {
     let peer = cluster.peers.get(replica);
     let connected = peer.filter(|peer| peer.up);
     let report = cluster.reports.get(replica);
@@ -65,7 +102,6 @@ fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: Replica
             && backlog.is_some_and(|backlog| backlog.outgoing > 0)
             && !cluster.reports.has_reported(replica, &link, awaited)
     });
-    let away_ms = cluster.reports.away_since(&cluster.peers, replica);
     PeerStatus {
         replica,
         up: connected.is_some(),
@@ -84,13 +120,9 @@ fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: Replica
         is_stalled: active.is_some_and(|progress| progress.idle_ms >= STALLED_AFTER_MS),
         pending: connected.map_or(0, Peer::transfers),
         pending_bulk: 0,
-        last_heard_ms: match relays {
-            Some(_) => Some(0),
-            None => away_ms.map(|since_ms| now.monotonic_ms.saturating_sub(since_ms)),
-        },
+        last_heard_ms: last_heard_ms(cluster, now, replica),
         relays,
-        reported_unix_ms: report.map(|report| report.serial),
-        bundle: None,
+        bundle: contact.bundle,
     }
 }
 
@@ -156,7 +188,7 @@ fn short_backlog(cluster: &ClusterState, view: &dyn View, stored: &StoredReport)
         return Backlog::default();
     }
     let mut backlog = Backlog::default();
-    if stored.is_covered && !cluster.config.metered {
+    if stored.is_covered && !cluster.config.is_leaf {
         backlog.outgoing = cluster
             .reports
             .history()

@@ -37,7 +37,7 @@ pub(super) fn send_batches(
         }
         let is_paused = |urgency: &mut Urgency| {
             let pause_ms = urgency.pause_ms(&cluster.config);
-            let sent_ms = peer.relay.sent_ms.filter(|_| peer.is_metered);
+            let sent_ms = peer.relay.sent_ms.filter(|_| peer.has_metered_link);
             now_ms < peer.relay.congested_until_ms
                 || sent_ms.is_some_and(|sent_ms| now_ms < sent_ms.saturating_add(pause_ms))
         };
@@ -46,7 +46,7 @@ pub(super) fn send_batches(
         }
         // A new peer is probably connecting to all members, which send their reports themselves.
         let settles_ms = peer.relay.connected_ms + cluster.config.report_period_ms;
-        let is_new = now_ms < settles_ms && !peer.is_metered && !is_polled;
+        let is_new = now_ms < settles_ms && !peer.has_metered_link && !is_polled;
         let mut relay = std::mem::take(&mut peer.relay);
         relay.due = is_new.then_some(Urgency::Routine);
         let stored = cluster.reports.iter();

@@ -43,7 +43,7 @@ pub(crate) struct Reporter {
     serial: u64,
     /// The time of the newest report that all peers get.
     issued_ms: u64,
-    /// Set if our next report must be made at once, and how soon metered peers need it.
+    /// Set if our next report must be made at once, and how soon metered links must carry it.
     due: Option<Urgency>,
     /// True if this node has stored writes since its last report that it cannot push.
     has_pulled: bool,
@@ -106,7 +106,7 @@ impl Reporter {
         // The report of a hub with many leaves is long, and their links change often.
         let pause_ms = fleet_pause_ms(cluster).max(flood_pause_ms(cluster));
         let is_paused = now_ms < self.issued_ms + pause_ms;
-        let requested = self.due.filter(|_| !is_paused || cluster.config.metered);
+        let requested = self.due.filter(|_| !is_paused || cluster.config.is_leaf);
         let routine = || {
             let urgency = self.routine_report(step, cluster, transfers);
             if is_paused { None } else { urgency }
@@ -399,7 +399,7 @@ impl Reporter {
             let report = self.scoped_report(step, cluster, transfers, us, us);
             links.truncate(1);
             Report { links, ..report }
-        } else if cluster.config.metered && step.view.layout().is_none() {
+        } else if cluster.config.is_leaf && step.view.layout().is_none() {
             let current = Snapshot::from_view(step.view);
             let report = self.short_report(step, cluster, transfers, us, &current);
             match links.first() {
@@ -442,7 +442,7 @@ impl Reporter {
 }
 
 const fn leaf_link_kind(cluster: &ClusterState) -> ReportKind {
-    if cluster.config.metered {
+    if cluster.config.is_leaf {
         ReportKind::FromLeaf
     } else {
         ReportKind::ForLeaf
@@ -488,7 +488,7 @@ const fn flood_pause_ms(cluster: &ClusterState) -> u64 {
 
 /// Returns the least time between two reports on changes; 0 in a cluster without leaves.
 pub(super) fn fleet_pause_ms(cluster: &ClusterState) -> u64 {
-    let leaves = if cluster.config.metered {
+    let leaves = if cluster.config.is_leaf {
         cluster.members.count()
     } else {
         let stored = cluster.reports.iter();

@@ -10,6 +10,8 @@ use crate::{
     engine::{Backlog, KnownVector, Snapshot, View},
 };
 
+const MAX_COMPARISON_PAUSE_MS: u64 = 60_000;
+
 /// The newest report of an incarnation.
 #[derive(Debug)]
 pub(crate) struct StoredReport {
@@ -24,6 +26,8 @@ pub(crate) struct StoredReport {
     pub(crate) received_ms: u64,
     /// True if the report is for the link of a leaf, and this node is known to have all its writes.
     pub(crate) is_covered: bool,
+    /// When the report of a scoped leaf was last compared with our store.
+    pub(crate) compared_ms: u64,
 }
 
 impl StoredReport {
@@ -45,6 +49,13 @@ impl StoredReport {
         }
         let vectors = self.vectors.as_deref();
         self.is_covered = vectors.is_some_and(|vectors| Backlog::new(vectors, link).incoming == 0);
+    }
+
+    /// Returns true if the report of a leaf that is away should be compared again. The last report
+    /// of such a leaf may never become decodable, so the pauses grow with its age.
+    pub(crate) fn is_comparison_due(&self, now_ms: u64) -> bool {
+        let age_ms = self.compared_ms.saturating_sub(self.received_ms);
+        now_ms >= self.compared_ms + age_ms.min(MAX_COMPARISON_PAUSE_MS)
     }
 
     /// Returns the vectors if they can be trusted.

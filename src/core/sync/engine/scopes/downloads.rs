@@ -8,9 +8,8 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{CausalContext, Dot, ReplicaId, Seq, VersionVector};
-use grapevine_model::{CommitRecord, LeafScope, PartitionId, PartitionSet};
+use grapevine_model::{CommitRecord, LeafScope, PartitionId, PartitionSet, ScopeFilter};
 
-use super::link_view::ScopeFilter;
 use crate::{
     Message,
     engine::{

@@ -5,66 +5,15 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
-    Frontier, Inventory, LeafId, LeafScope, PartitionId, PartitionSet, PartitionState,
-    PartitionSummary, Root, StoredLayout, root_term,
+    Inventory, LeafId, PartitionId, PartitionSet, PartitionState, PartitionSummary, Root,
+    ScopeFilter, SplitPartition, StoredLayout, root_term,
 };
 
-use super::projections::SplitPartition;
 use crate::engine::View;
 
 const MEMBER_LIST: PartitionId = PartitionId::member_list();
-
-/// The part of a hub's data that one scoped leaf gets.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScopeFilter {
-    /// The keys that the leaf reads and writes.
-    pub scope: Arc<LeafScope>,
-    /// The incarnations of scoped leaves that are visible to it, including its own.
-    pub(super) writers: BTreeSet<ReplicaId>,
-}
-
-impl ScopeFilter {
-    /// Returns true if the vectors of the leaf may name `replica`.
-    pub(crate) fn is_visible(&self, replica: ReplicaId) -> bool {
-        !LeafId::is_scoped(replica) || self.writers.contains(&replica)
-    }
-
-    /// Returns a partition of the hub with the vector and the GC frontier that the leaf sees.
-    #[must_use]
-    pub fn project(&self, whole: &Arc<PartitionState>) -> Arc<PartitionState> {
-        self.add_entries(&SplitPartition::new(Arc::clone(whole)))
-    }
-
-    fn add_entries(&self, split: &SplitPartition) -> Arc<PartitionState> {
-        let entries = |vector: &VersionVector| -> VersionVector {
-            let writers = self
-                .writers
-                .iter()
-                .map(|writer| (*writer, vector.get(*writer)));
-            let mark = (LeafScope::MARK, self.scope.version());
-            writers
-                .chain([mark])
-                .filter(|(_, seq)| *seq > Seq::ZERO)
-                .collect()
-        };
-        let vector = entries(&split.whole.vector);
-        if vector.is_empty() {
-            return Arc::clone(&split.unscoped);
-        }
-        let mut state = PartitionState::clone(&split.unscoped);
-        state.join(&vector);
-        let frontier = Frontier {
-            vector: entries(&split.whole.frontier.vector),
-            ..Frontier::default()
-        };
-        if !frontier.is_empty() {
-            state.raise_frontier(&frontier);
-        }
-        Arc::new(state)
-    }
-}
 
 /// The position of this node on a link.
 #[derive(Clone, Debug)]
@@ -124,9 +73,7 @@ impl LinkEnd {
     pub(super) fn partitions(&self) -> PartitionSet {
         match self {
             Self::Unscoped => PartitionSet::ALL,
-            Self::Leaf | Self::Hub(..) => {
-                PartitionSet::ALL.difference(PartitionId::checkpoints().into())
-            }
+            Self::Leaf | Self::Hub(..) => ScopeFilter::partitions(),
             Self::UnknownScope => MEMBER_LIST.into(),
         }
     }
@@ -158,7 +105,7 @@ impl View for LinkView<'_> {
         match &self.end {
             end if !end.partitions().contains(partition) => Arc::default(),
             LinkEnd::Hub(filter, partitions) if partition != MEMBER_LIST => {
-                filter.add_entries(&partitions[partition.index()])
+                filter.project_split(&partitions[partition.index()])
             }
             LinkEnd::Hub(..) | LinkEnd::Unscoped | LinkEnd::Leaf | LinkEnd::UnknownScope => {
                 self.store.partition(partition)

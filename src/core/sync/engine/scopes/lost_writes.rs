@@ -4,11 +4,14 @@
 //! their way. A reset would then take a new price back. So the hub first asks the other members for
 //! new reports. If it has all that they have, it sends [`Message::Reset`]. No timer replaces that:
 //! an absent hub holds the decision up until it is back or evicted.
+//!
+//! That can take days. Meanwhile the vectors differ, so the hub remembers what it has fetched from
+//! the leaf. Otherwise each pull would bring the same writes again.
 
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{LeafId, PartitionId};
+use grapevine_model::{HashedVector, LeafId, PartitionId};
 
 use crate::{
     Message,
@@ -29,6 +32,16 @@ struct Suspicion {
     missing: Option<VersionVector>,
     /// The first poll whose responses are newer than the suspicion.
     poll: Option<u64>,
+    fetched: Option<Fetched>,
+}
+
+/// The result of a complete pull from the leaf.
+#[derive(Clone, Debug)]
+pub(crate) struct Fetched {
+    /// The vector of the leaf. This hub stores all its writes that it can take.
+    pub(crate) vector: HashedVector,
+    /// False if the hub cannot claim them before the missing writes arrive.
+    pub(crate) is_clean: bool,
 }
 
 /// The partitions in which one leaf may have lost writes.
@@ -58,7 +71,19 @@ impl LostWrites {
             since_ms: now.monotonic_ms,
             missing,
             poll: None,
+            fetched: None,
         });
+    }
+
+    pub(crate) fn fetched(&self, partition: PartitionId) -> Option<&Fetched> {
+        self.0.get(&partition)?.fetched.as_ref()
+    }
+
+    /// Remembers `fetched` for as long as writes are missing.
+    pub(crate) fn set_fetched(&mut self, partition: PartitionId, fetched: Option<Fetched>) {
+        if let Some(suspicion) = self.0.get_mut(&partition) {
+            suspicion.fetched = fetched.filter(|_| suspicion.missing.is_some());
+        }
     }
 
     /// Records that the leaf has our vectors.

@@ -12,56 +12,13 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_crdt::raw::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
-    Frontier, LeafId, LeafScope, LeafScopes, PartitionId, PartitionSet, PartitionState,
+    LeafId, LeafScope, LeafScopes, PartitionId, PartitionSet, ScopeFilter, SplitPartition,
 };
 
-use super::link_view::{LinkEnd, LinkView, ScopeFilter};
+use super::link_view::{LinkEnd, LinkView};
 use crate::engine::View;
-
-/// A partition, and the same partition without the entries of scoped leaves.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SplitPartition {
-    pub(super) whole: Arc<PartitionState>,
-    pub(super) unscoped: Arc<PartitionState>,
-}
-
-impl SplitPartition {
-    pub(super) fn new(whole: Arc<PartitionState>) -> Self {
-        let mut split = Self::default();
-        split.update(whole);
-        split
-    }
-
-    /// Follows a change of the partition. The cost depends on the entries that have changed.
-    fn update(&mut self, whole: Arc<PartitionState>) {
-        if !whole.vector.includes(&self.whole.vector) {
-            *self = Self::default();
-        }
-        let raised = |new: &VersionVector, old: &VersionVector| -> VersionVector {
-            let entries = new.raised_above(old);
-            entries
-                .filter(|(replica, _)| !LeafId::is_scoped(*replica))
-                .collect()
-        };
-        let mut unscoped = PartitionState::clone(&self.unscoped);
-        unscoped.join(&raised(&whole.vector, &self.whole.vector));
-        if !Arc::ptr_eq(&whole.frontier, &self.whole.frontier) {
-            unscoped.raise_frontier(&Frontier {
-                vector: raised(&whole.frontier.vector, &self.whole.frontier.vector),
-                rank: whole.frontier.rank,
-            });
-        }
-        unscoped.unclaimed = whole.unclaimed;
-        unscoped.unclaimed_hash = whole.unclaimed_hash;
-        unscoped.damaged = Arc::clone(&whole.damaged);
-        if unscoped != *self.unscoped {
-            self.unscoped = Arc::new(unscoped);
-        }
-        self.whole = whole;
-    }
-}
 
 /// One scoped leaf.
 #[derive(Debug)]
@@ -148,7 +105,7 @@ impl Projections {
         }
         for id in PartitionId::all() {
             let whole = view.partition(id);
-            let old = self.partitions.get(id.index()).map(|split| &split.whole);
+            let old = self.partitions.get(id.index()).map(SplitPartition::whole);
             if old.is_some_and(|old| Arc::ptr_eq(old, &whole)) {
                 continue;
             }
@@ -198,6 +155,10 @@ impl Projections {
             }
             if other.filter.scope.sees(scope) {
                 readers.insert(*other_id);
+                // An added write prefix can make the leaf visible.
+                Arc::make_mut(&mut other.filter)
+                    .writers
+                    .extend(&incarnations);
             }
         }
         let scope = Arc::clone(scope);

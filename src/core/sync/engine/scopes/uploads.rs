@@ -6,7 +6,7 @@
 //! then, it stores the cells of the leaf unclaimed, so clients see them all the same.
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{CommitRecord, DeltaPage, EntityCells, LeafScope, PartitionId, PartitionSet};
+use grapevine_model::{CommitRecord, DeltaPage, LeafScope, PartitionId, PartitionSet};
 
 use crate::engine::{View, cluster_state::ClusterState, step::Step};
 
@@ -29,8 +29,11 @@ pub(crate) fn admit_push(
     record: &mut CommitRecord,
 ) -> bool {
     scope_of(cluster, sender, record.partition).is_none_or(|scope| {
+        // Otherwise the leaf may have a write prefix that this hub lacks.
+        let none = VersionVector::default();
+        let is_complete = scope.is_clean(&none, &none, &record.entities);
         scope.retain_writable(&mut record.entities);
-        scope.owns(record.replica)
+        scope.owns(record.replica) && is_complete
     })
 }
 
@@ -53,13 +56,8 @@ pub(crate) fn admit_page(
         .unwrap_or_default();
     let foreign = page.vector.raised_above(&ours.vector);
     let mut missing: VersionVector = foreign.filter(|(writer, _)| !scope.owns(*writer)).collect();
-    let has_missing_cell = |entity: &EntityCells| {
-        let mut dots = entity.cells.iter().map(|new| new.cell.dot);
-        scope.may_write(&entity.id)
-            && dots.any(|dot| missing.covers(dot) && !ours.vector.covers(dot))
-    };
-    let is_clean =
-        ours.vector.includes(&frontier.vector) && !page.entities.iter().any(has_missing_cell);
+    let is_clean = ours.vector.includes(&frontier.vector)
+        && scope.is_clean(&ours.vector, &page.vector, &page.entities);
     missing.extend(frontier.vector.raised_above(&ours.vector));
     scope.retain_writable(&mut page.entities);
     page.vector = scope.own_entries(&page.vector);

@@ -47,7 +47,7 @@ struct Release {
 #[derive(Debug)]
 struct ConfirmationRequest {
     id: u64,
-    steps: u64,
+    change_count: u64,
     /// The time at which it is sent again, in case it was lost.
     due_ms: u64,
     /// The owners that have not confirmed yet.
@@ -162,10 +162,10 @@ impl Releases {
         let state = step.view.partition(partition);
         release
             .request
-            .take_if(|request| request.steps != state.steps);
+            .take_if(|request| request.change_count != state.change_count);
         let request = release.request.get_or_insert_with(|| ConfirmationRequest {
             id: step.request_ids.allocate(),
-            steps: state.steps,
+            change_count: state.change_count,
             due_ms: now_ms,
             awaited: stored
                 .layout
@@ -236,7 +236,7 @@ impl Releases {
         self.released_by.extend(writer.map(|us| (partition, us)));
         let condition = ReleaseCondition {
             layout,
-            steps: state.steps,
+            change_count: state.change_count,
         };
         let condition = cluster.config.rules.rechecks_releases.then_some(condition);
         cluster

@@ -142,7 +142,7 @@ fn an_unchanged_partition_is_not_collected_again() {
     bench.step(Event::Collected(partition(), true));
     assert_eq!(bench.cycle(), []);
     let mut changed = PartitionState::clone(bench.view.0.partition(partition()));
-    changed.steps += 1;
+    changed.change_count += 1;
     bench.view.0.set(partition(), changed);
     assert_eq!(bench.cycle(), collect(&[(US, 5)]));
 }

@@ -110,6 +110,7 @@ fn writes_of_ours_that_we_never_made_start_a_new_incarnation() {
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn a_vector_with_too_many_replicas_is_refused() {
     let mut bench = Bench::with_peers(&[ANN]);
     let replicas =

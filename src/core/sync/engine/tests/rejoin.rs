@@ -1,6 +1,6 @@
 //! Rejoining a partition.
 
-use grapevine_model::{CellName, EntityState, LeafScope, Rejoin};
+use grapevine_model::{CellName, EntityState, LeafScope, Rejoin, RejoinKind};
 
 use super::*;
 
@@ -123,7 +123,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
         stored: vec![(one, vec![name(ANN, 2)]), (two, vec![name(ANN, 7)])],
         rewrites_others: false,
         returning: false,
-        reset: None,
+        kind: RejoinKind::Merge,
         rewrite: None,
     };
     assert_eq!(

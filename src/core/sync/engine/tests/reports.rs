@@ -37,9 +37,9 @@ fn nodes_that_agree_send_nothing_until_the_refresh() {
 
 #[test]
 fn a_metered_link_carries_the_reports_on_changes_once_a_minute() {
-    for (metered, expected) in [(false, 120), (true, 2)] {
+    for (is_leaf, expected) in [(false, 120), (true, 2)] {
         let config = EngineConfig {
-            metered,
+            is_leaf,
             ..EngineConfig::default()
         };
         let mut bench = reported(config, &[ANN]);
@@ -182,7 +182,7 @@ fn a_poll_is_answered_when_its_origin_is_reachable_again() {
 #[test]
 fn a_page_survives_the_longest_silence_of_a_metered_link() {
     let config = EngineConfig {
-        metered: true,
+        is_leaf: true,
         ..EngineConfig::default()
     };
     let mut bench = reported(config, &[ANN]);

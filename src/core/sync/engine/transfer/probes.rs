@@ -31,12 +31,12 @@ pub(crate) fn probe(step: &mut Step<'_>, cluster: &mut ClusterState, peer: Repli
     }
 }
 
-/// Probes every peer, or soon if the link is slow and was just probed. A metered peer does not
-/// pay for the callers of this node: its own pushes and reports bring its writes.
+/// Probes every peer, or soon if the link is slow and was just probed. A leaf does not pay for
+/// the callers of this node: its own pushes and reports bring its writes.
 pub(crate) fn probe_all(step: &mut Step<'_>, cluster: &mut ClusterState) {
     for replica in cluster.peers.all_up() {
         match cluster.peers.up(replica) {
-            Some(peer) if peer.is_metered && !cluster.config.metered => {}
+            Some(peer) if peer.has_metered_link && !cluster.config.is_leaf => {}
             Some(peer) if probed_within(peer, 0, step.now) => peer.recheck = true,
             Some(_) | None => probe(step, cluster, replica),
         }

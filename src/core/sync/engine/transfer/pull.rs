@@ -2,9 +2,9 @@
 //! this node can claim all of it. To claim writes means to add them to the version vector.
 //!
 //! Every page is read from a new snapshot of the peer, so the pages of one pass can show different
-//! states. A pass whose pages all have the same stamp is *clean*: it shows one state. After a pass
-//! that is not clean, another pass follows. Its base includes the vector of the first page of the
-//! pass before. Only a clean pass is claimed, and only once all earlier pages are durable.
+//! states. A pass whose pages all have the same change count is *clean*: it shows one state. After
+//! a pass that is not clean, another pass follows. Its base includes the vector of the first page
+//! of the pass before. Only a clean pass is claimed, and only once all earlier pages are durable.
 //! `docs/design/protocol.md` has the proof.
 //!
 //! Bulk data ends a pass, and can take hours. Meanwhile, a *preview* fetches newer writes: it is
@@ -25,7 +25,7 @@ use grapevine_model::{
 use super::{request_encoding::RequestEncoding, withheld_counters::WithheldCounters};
 use crate::{
     PageId,
-    engine::{EngineConfig, Now, peers::peer::PullReason},
+    engine::{EngineConfig, Now, peers::peer::PullReason, scopes::lost_writes::Fetched},
 };
 
 /// Maximum number of pages of one pull that wait to be committed. The next page is requested once
@@ -92,8 +92,8 @@ pub(crate) struct Pull {
     pub(crate) follows_notice: bool,
     /// True if the peer is a leaf.
     pub(crate) is_from_leaf: bool,
-    /// True if that leaf has a scope, and this hub may store its cells but not claim them.
-    pub(crate) is_unclean: bool,
+    /// If that leaf has a scope: its newest vector, and whether this hub may claim its cells.
+    pub(crate) fetched: Option<Fetched>,
     /// Once all pages have arrived: a pull with this id, or a later one, brings the peer's horizon.
     pub(crate) horizon_pull_id: Option<u64>,
     /// When the last page was requested.
@@ -102,7 +102,7 @@ pub(crate) struct Pull {
     progress_ms: u64,
     /// The writes that need not be sent in this pass.
     base: HashedVector,
-    /// The vector and the stamp of the first page of this pass.
+    /// The vector and the change count of the first page of this pass.
     first: Option<(HashedVector, u64)>,
     /// The vector of the newest page, of this pass or an earlier one.
     newest: HashedVector,
@@ -142,7 +142,7 @@ impl Pull {
             is_bootstrap: ours.presence == Presence::Bootstrapping,
             follows_notice: false,
             is_from_leaf: false,
-            is_unclean: false,
+            fetched: None,
             horizon_pull_id: None,
             id,
             peer,
@@ -167,6 +167,12 @@ impl Pull {
             claiming: false,
             is_partial: false,
         }
+    }
+
+    /// Leaves out the writes that an earlier pull from a scoped leaf has fetched.
+    pub(crate) fn continue_after(&mut self, earlier: &Fetched) {
+        self.base.join(&earlier.vector);
+        self.fetched = Some(earlier.clone());
     }
 
     /// Returns true if the pull waits for this page.
@@ -301,10 +307,10 @@ impl Pull {
         } else {
             PageKind::Data
         };
-        let (vector, stamp) = self
+        let (vector, change_count) = self
             .first
-            .get_or_insert_with(|| (self.newest.clone(), page.stamp));
-        let clean = *stamp == page.stamp && *vector == self.newest;
+            .get_or_insert_with(|| (self.newest.clone(), page.change_count));
+        let clean = *change_count == page.change_count && *vector == self.newest;
         // A counter that has changed during a pass can have records that the cursor had already
         // passed. So it waits until the next pass has brought its records.
         let reaches =
@@ -346,7 +352,11 @@ impl Pull {
         } else if page.next.is_none() && clean && !self.is_partial {
             self.last = Some(FinalPage {
                 entities: page.entities,
-                vector: if self.is_unclean {
+                vector: if self
+                    .fetched
+                    .as_ref()
+                    .is_some_and(|fetched| !fetched.is_clean)
+                {
                     VersionVector::default()
                 } else {
                     page.vector

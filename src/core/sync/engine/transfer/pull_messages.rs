@@ -62,7 +62,7 @@ pub(super) fn decode_delta(
     let page = DeltaPage {
         entities: compact.entities,
         vector: vector.vector().clone(),
-        stamp: compact.stamp,
+        change_count: compact.change_count,
         next: compact.next,
         frontier,
     };

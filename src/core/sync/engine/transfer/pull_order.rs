@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_model::{PARTITIONS, PartitionId};
+use grapevine_crdt::raw::VersionVector;
+use grapevine_model::{PARTITIONS, PartitionId, PartitionSet};
 use uuid::Uuid;
 
 use super::{bulk, pull::Pull};
 use crate::engine::{
     View,
     peers::peer::{Peer, PullReason},
+    scopes::link_view::LinkView,
 };
 
 /// Returns the pending partition that is pulled next from a peer.
@@ -56,17 +58,33 @@ pub(super) fn next(
 
 /// Returns true if a pending pull can still bring something.
 pub(super) fn is_useful(
-    view: &dyn View,
+    view: &LinkView<'_>,
     peer: &Peer,
     partition: PartitionId,
     reason: PullReason,
 ) -> bool {
+    // The vectors of a scoped link can differ for days, while a hub waits for lost writes.
+    let has_fetched = |theirs: &VersionVector| {
+        let mut ours = view.partition(partition).vector.clone();
+        if let Some(fetched) = peer.lost_writes.fetched(partition) {
+            ours.join(fetched.vector.vector());
+        }
+        ours.includes(theirs)
+    };
     match reason {
         PullReason::Gap | PullReason::Open | PullReason::Notice | PullReason::Bootstrap => true,
         PullReason::Ahead => {
-            let ours = view.partition(partition);
             let theirs = peer.vector(partition);
-            theirs.is_none_or(|theirs| !ours.vector.includes(theirs.vector()))
+            theirs.is_none_or(|theirs| !has_fetched(theirs.vector()))
+        }
+        PullReason::Differs(theirs)
+            if view.is_scoped()
+                && PartitionSet::USER.contains(partition)
+                && peer.vector(partition).is_some_and(|known| {
+                    known.hash() == theirs.vector_hash && has_fetched(known.vector())
+                }) =>
+        {
+            false
         }
         PullReason::Differs(theirs) => {
             let ours = view.summary(partition);

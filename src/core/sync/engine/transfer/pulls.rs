@@ -2,9 +2,9 @@
 //! handles the messages of their peers.
 //!
 //! A pull that stalled or lost its connection goes on after a reconnect to the same incarnation of
-//! the peer. The stamps of its pages are checked as if a response had only been late. If another
-//! pull or a rejoin of the partition began in the meantime, the interrupted pull does not go on,
-//! because it does not know which data the other one brought.
+//! the peer. The change counts of its pages are checked as if a response had only been late. If
+//! another pull or a rejoin of the partition began in the meantime, the interrupted pull does not
+//! go on, because it does not know which data the other one brought.
 
 mod responses;
 mod scheduler;
@@ -288,11 +288,14 @@ impl Pulls {
         };
         peer.pulls.remove(&pull.partition);
         peer.refused.remove(&pull.partition);
+        peer.lost_writes.set_fetched(pull.partition, pull.fetched);
         if peer.outdated.remove(&pull.partition) == Some(PullReason::Notice) {
             peer.schedule_pull(pull.partition, PullReason::Notice);
         }
-        // A notice replaces a push, so it is no sign that anything else is missing.
-        if has_gained && !pull.follows_notice {
+        // A notice replaces a push, so it is no sign that anything else is missing. And while this
+        // hub waits for lost writes, a probe would only find those again.
+        let awaits_writes = peer.lost_writes.fetched(pull.partition).is_some();
+        if has_gained && !pull.follows_notice && !awaits_writes {
             peer.recheck_soon();
         }
         for push in peer.parked.take(pull.partition) {

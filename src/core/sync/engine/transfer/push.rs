@@ -76,18 +76,24 @@ fn send(
     let bulk = records.iter().filter(|record| record.has_bulk());
     let bulk: PartitionSet = bulk.map(|record| record.partition).collect();
     if !bulk.is_empty() {
-        let is_metered =
-            |peer: &mut ReplicaId| cluster.peers.get(*peer).is_some_and(|peer| peer.is_metered);
-        let metered: Vec<_> = peers.extract_if(.., is_metered).collect();
-        for peer in &metered {
+        let is_metered = |peer: &mut ReplicaId| {
+            cluster
+                .peers
+                .get(*peer)
+                .is_some_and(|peer| peer.has_metered_link)
+        };
+        let metered_links: Vec<_> = peers.extract_if(.., is_metered).collect();
+        for peer in &metered_links {
             for partition in bulk.iter() {
                 step.send(*peer, Message::Notice(partition));
             }
         }
         let others = records.iter().filter(|record| !record.has_bulk());
-        if !metered.is_empty() && others.clone().next().is_some() {
-            step.commands
-                .push(EngineCommand::Push(metered, others.cloned().collect()));
+        if !metered_links.is_empty() && others.clone().next().is_some() {
+            step.commands.push(EngineCommand::Push(
+                metered_links,
+                others.cloned().collect(),
+            ));
         }
     }
     if !peers.is_empty() && !records.is_empty() {

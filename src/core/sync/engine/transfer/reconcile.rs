@@ -69,7 +69,7 @@ impl Reconciler {
                 continue;
             };
             let state = self.peers.entry(replica).or_default();
-            let is_metered = peer.is_metered;
+            let is_metered = peer.has_metered_link;
             if now_ms < state.checked_ms + grace_ms.max(state.pause_ms) {
                 continue;
             }
@@ -108,7 +108,7 @@ impl Reconciler {
             cluster
                 .peers
                 .get(*peer)
-                .is_some_and(|peer| !peer.is_metered)
+                .is_some_and(|peer| !peer.has_metered_link)
         });
         if !first && !peers.is_empty() {
             probes::probe(step, cluster, peers[rng.random_range(0..peers.len())]);

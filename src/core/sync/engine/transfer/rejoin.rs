@@ -3,7 +3,7 @@
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
     Claim, Collection, EntityCells, EntityId, Frontier, HashedVector, LeafScope, MAX_REJOIN_BYTES,
-    Op, PartitionId, RejoinBuilder, RejoinCause, StatePage,
+    Op, Outcome, PartitionId, RejoinBuilder, RejoinCause, StatePage,
 };
 
 use super::request_encoding::RequestEncoding;
@@ -38,10 +38,12 @@ pub(crate) struct RejoinSession {
     /// The vector of the first page.
     pub(super) vector: Option<HashedVector>,
     pub(super) builder: RejoinBuilder,
-    /// The counters of each page. They are stored last, because their idempotency records are on
-    /// later pages.
-    pub(super) counter_pages: Vec<Vec<EntityCells>>,
+    /// The operations with counters. They are applied last, because their idempotency records are
+    /// on later pages.
+    pub(super) counter_pages: Vec<Op>,
     counter_bytes: usize,
+    /// The operation that must be complete before the rejoin goes on. It may take several commits.
+    pub(super) current: Option<Op>,
     /// The GC frontier of the last page, once it has arrived.
     pub(super) frontier: Option<Frontier>,
     pub(super) announced: Timestamp,
@@ -73,6 +75,7 @@ impl RejoinSession {
             builder: RejoinBuilder::new(cause),
             counter_pages: Vec::new(),
             counter_bytes: 0,
+            current: None,
             frontier: None,
             announced: Timestamp::ZERO,
             pending_applies: 0,
@@ -122,10 +125,10 @@ impl RejoinSession {
         }
     }
 
-    /// Records a valid page and advances the cursor. Returns the cells that the caller must store.
+    /// Records a valid page and advances the cursor. Returns cells that the caller must store.
     pub(crate) fn accept_page(
         &mut self,
-        page: StatePage,
+        mut page: StatePage,
         vector: HashedVector,
         announced: Timestamp,
         rules: Rules,
@@ -133,10 +136,27 @@ impl RejoinSession {
         self.is_request_in_flight = false;
         self.encoding.reset();
         self.announced = self.announced.max(announced);
-        self.vector.get_or_insert(vector);
-        self.cursor.clone_from(&page.next);
+        let vector = self.vector.get_or_insert(vector).vector();
+        let after = std::mem::replace(&mut self.cursor, page.next.clone());
         if page.next.is_none() {
-            self.frontier = Some(page.frontier);
+            self.frontier = Some(page.frontier.clone());
+        }
+        // A reset also writes lost counts again, so the range decides, and not the entities.
+        let has_counters = after
+            .as_ref()
+            .is_none_or(|id| id.collection() <= Collection::Counters);
+        if let Some(op) = self
+            .builder
+            .reset_page(self.partition, after, &mut page, vector)
+        {
+            // A reset must work for any amount of data. Beyond the limit, a count is here before
+            // its record. If its request is repeated in that time, a correction follows.
+            if has_counters && self.counter_bytes < MAX_REJOIN_BYTES {
+                self.withhold(op);
+            } else {
+                self.current = Some(op);
+            }
+            return Vec::new();
         }
         let must_wait = |entity: &EntityCells| {
             entity.id.collection() == Collection::Counters && rules.withholds_counters
@@ -144,28 +164,50 @@ impl RejoinSession {
         let entities = self.builder.add(page.entities).into_iter();
         let (counters, others): (Vec<_>, Vec<_>) = entities.partition(must_wait);
         if !counters.is_empty() {
-            self.counter_bytes += counters
-                .iter()
-                .map(EntityCells::weight_with_key)
-                .sum::<usize>();
-            self.counter_pages.push(counters);
+            self.withhold(self.unclaimed(counters));
         }
         others
+    }
+
+    fn withhold(&mut self, op: Op) {
+        let weights = op.entities.iter().map(EntityCells::weight_with_key);
+        self.counter_bytes += weights.sum::<usize>();
+        self.counter_pages.push(op);
     }
 
     pub(super) const fn is_too_large(&self) -> bool {
         self.builder.is_too_large() || self.counter_bytes > MAX_COUNTER_BYTES
     }
 
-    /// Stores cells without claiming them.
-    pub(super) fn store(&mut self, step: &mut Step<'_>, entities: Vec<EntityCells>) {
-        self.pending_applies += 1;
-        let op = Op {
+    /// Returns the operation that stores cells without claiming them.
+    pub(super) const fn unclaimed(&self, entities: Vec<EntityCells>) -> Op {
+        Op {
             partition: self.partition,
             entities,
             claim: Claim::Nothing,
-        };
+        }
+    }
+
+    pub(super) fn apply(&mut self, step: &mut Step<'_>, op: Op) {
+        self.pending_applies += 1;
         step.apply(Purpose::StatePage(self.id), op, self.announced);
+    }
+
+    /// Applies the current operation, unless the store is at it. Returns false if there is none.
+    pub(super) fn apply_current(&mut self, step: &mut Step<'_>) -> bool {
+        if self.pending_applies == 0
+            && let Some(op) = self.current.clone()
+        {
+            self.apply(step, op);
+        }
+        self.current.is_some()
+    }
+
+    pub(super) fn on_applied(&mut self, outcome: Outcome) {
+        self.pending_applies = self.pending_applies.saturating_sub(1);
+        if outcome != Outcome::Partial {
+            self.current = None;
+        }
     }
 
     /// Returns the operation that finishes the rejoin.

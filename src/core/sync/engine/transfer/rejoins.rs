@@ -15,34 +15,35 @@
 //! If each side is behind the other's GC frontier, the one with the smaller replica id goes first.
 //! If both rejoined at once, each would drop data that the other is about to write again.
 //!
+//! A leaf with a scope gets whole values, which would not fit into memory. So it resets the range
+//! of each page at once, and the last operation only claims the vector.
+//!
 //! Invariants: a node does one rejoin at a time, because the dots of a whole partition are in
 //! memory, and later in one row of the write-ahead log. They take at most
 //! [`MAX_REJOIN_BYTES`](grapevine_model::MAX_REJOIN_BYTES).
 //! A rejoin that lost its connection goes on with the same peer, unless other data of the partition
-//! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
+//! has arrived since. After a failure, only its own partition pauses.
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    Frontier, PartitionId, PartitionSet, PartitionState, RejoinCause, StatePage,
+    Frontier, Outcome, PartitionId, PartitionSet, PartitionState, RejoinCause, StatePage,
 };
 
 use super::{probes, rejoin::RejoinSession, scope, vector_encoding};
 use crate::{
     CompactState, Message, PageId,
     engine::{
-        EngineCommand, MAX_PAGES_APPLYING, Now, Ticket,
+        EngineCommand, MAX_PAGES_APPLYING, Ticket,
         apply_queue::Purpose,
         cluster_state::ClusterState,
         membership::{evictions::Relation, relation},
+        pauses::TransferPauses,
         peers::{validate, violation::Violation},
         scopes::lost_writes,
         shards::horizon,
         step::Step,
     },
 };
-
-/// The wait after a failed rejoin, in milliseconds.
-pub const REJOIN_RETRY_MS: u64 = 10_000;
 
 /// The running rejoin, and the one that may resume.
 #[derive(Debug, Default)]
@@ -52,8 +53,8 @@ pub(crate) struct Rejoins {
     interrupted: Option<RejoinSession>,
     /// The first operation after that interruption.
     interrupted_at: Ticket,
-    /// After a failed rejoin, none begins before this time.
-    not_before_ms: u64,
+    /// The peer and the partition of the last rejoin that has failed.
+    failed: Option<(ReplicaId, PartitionId)>,
 }
 
 impl Rejoins {
@@ -63,7 +64,7 @@ impl Rejoins {
         step: &mut Step<'_>,
         cluster: &mut ClusterState,
     ) -> Option<PartitionId> {
-        if self.running.is_some() || step.now.monotonic_ms < self.not_before_ms {
+        if self.running.is_some() {
             return None;
         }
         for replica in cluster.peers.all_up() {
@@ -148,10 +149,9 @@ impl Rejoins {
 
     /// Requests the next page, unless too many pages wait for the store.
     fn request_if_ready(&mut self, step: &mut Step<'_>, cluster: &ClusterState) {
-        if self
-            .running
-            .as_ref()
-            .is_some_and(|rejoin| rejoin.pending_applies < MAX_PAGES_APPLYING)
+        if let Some(rejoin) = &mut self.running
+            && !rejoin.apply_current(step)
+            && rejoin.pending_applies < MAX_PAGES_APPLYING
         {
             self.request_page(step, cluster);
         }
@@ -232,26 +232,26 @@ impl Rejoins {
         if rejoin.is_too_large() {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
             step.commands.push(EngineCommand::Warn(reason));
-            self.running = None;
-            self.not_before_ms = step.now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
+            step.queue.pause(partition, step.now, step.view);
+            self.fail(page_id.pull);
             return Ok(false);
         }
         if !cells.is_empty() {
-            rejoin.store(step, cells);
+            rejoin.apply(step, rejoin.unclaimed(cells));
         }
         Ok(true)
     }
 
     /// Records that a page of a peer's state is durable. Returns true if the rejoin can advance.
-    pub(crate) fn on_page_applied(&mut self, id: u64) -> bool {
+    pub(crate) fn on_page_applied(&mut self, id: u64, outcome: Outcome) -> bool {
         if let Some(rejoin) = &mut self.running
             && rejoin.id == id
         {
-            rejoin.pending_applies = rejoin.pending_applies.saturating_sub(1);
+            rejoin.on_applied(outcome);
             return true;
         }
         if let Some(interrupted) = self.interrupted.as_mut().filter(|session| session.id == id) {
-            interrupted.pending_applies = interrupted.pending_applies.saturating_sub(1);
+            interrupted.on_applied(outcome);
         }
         false
     }
@@ -270,18 +270,20 @@ impl Rejoins {
         if rejoin.is_request_in_flight || rejoin.is_finishing {
             return None;
         }
-        let Some(frontier) = &rejoin.frontier else {
+        if rejoin.frontier.is_none() {
             self.request_if_ready(step, cluster);
             return None;
-        };
+        }
         if rejoin.pending_applies > 0 {
             return None;
         }
-        if let Some(counters) = rejoin.counter_pages.pop() {
-            rejoin.store(step, counters);
+        if rejoin.current.is_none() {
+            rejoin.current = rejoin.counter_pages.pop();
+        }
+        if rejoin.apply_current(step) {
             return None;
         }
-        if horizon::is_needed(cluster, rejoin.partition, frontier) {
+        if horizon::is_needed(cluster, rejoin.partition, rejoin.frontier.as_ref()?) {
             let min_pull_id = *rejoin
                 .horizon_pull_id
                 .get_or_insert_with(|| step.request_ids.allocate());
@@ -323,13 +325,18 @@ impl Rejoins {
         probes::recheck(step, cluster, self.source());
     }
 
-    /// Ends a rejoin after an error of the store.
-    pub(crate) fn fail(&mut self, now: Now, id: u64) {
+    /// Ends a rejoin whose data the store cannot take.
+    pub(crate) fn fail(&mut self, id: u64) {
         self.interrupted.take_if(|session| session.id == id);
-        let failed = self.running.take_if(|rejoin| rejoin.id == id);
-        if failed.is_some() {
-            self.not_before_ms = now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
+        if let Some(failed) = self.running.take_if(|rejoin| rejoin.id == id) {
+            self.failed = Some((failed.peer, failed.partition));
         }
+    }
+
+    /// Returns the peer of a failed rejoin, until a transfer of its partition succeeds.
+    pub(crate) fn failed_peer(&self, pauses: &TransferPauses) -> Option<ReplicaId> {
+        let (peer, partition) = self.failed?;
+        pauses.has_failed(partition).then_some(peer)
     }
 
     /// Drops the rejoin from a peer if its partition is not in `scope`.

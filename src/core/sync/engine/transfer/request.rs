@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{Cursor, EntityId, HashedVector, ObsoleteRecords, PartitionId};
+use grapevine_model::{Cursor, EntityId, HashedVector, ObsoleteRecords, PartitionId, ScopeFilter};
 
-use crate::{EncodingHints, PageId, engine::ScopeFilter};
+use crate::{EncodingHints, PageId};
 
 /// Data to read from a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -154,7 +154,7 @@ impl Transfers {
         let config = &cluster.config;
         let peers = &cluster.peers;
         let is_over = |peer: &Peer, since_ms: u64| {
-            let limit_ms = if peer.is_metered {
+            let limit_ms = if peer.has_metered_link {
                 config.stalled_after_ms.max(2 * config.metered_period_ms)
             } else {
                 config.stalled_after_ms
@@ -205,7 +205,7 @@ impl Transfers {
             .keys()
             .filter_map(|partition| self.pulls.running(peer, *partition));
         pulls
-            .filter(|pull| peer.is_metered && pull.has_bulk())
+            .filter(|pull| peer.has_metered_link && pull.has_bulk())
             .count()
     }
 

@@ -81,7 +81,7 @@ impl PullRequest {
             clock,
             delta: CompactDelta {
                 vector: self.vector_encoding.vector(&state.hashed()),
-                stamp: page.stamp,
+                change_count: page.change_count,
                 next: page.next,
                 frontier: page.frontier.map(|_| self.vector_encoding.frontier(state)),
                 entities: page.entities,
@@ -151,7 +151,10 @@ pub(super) fn likely_to_differ(
     likely.push(peer);
     // A metered link does not pay for each member once it has shown where the difference is.
     let theirs = cluster.peers.vector(peer, partition);
-    let is_metered = cluster.peers.get(peer).is_some_and(|peer| peer.is_metered);
+    let is_metered = cluster
+        .peers
+        .get(peer)
+        .is_some_and(|peer| peer.has_metered_link);
     if !is_metered || theirs.is_none() {
         likely.extend(cluster.peers.all_up().into_iter().take(MAX_NAMED));
         likely.extend(cluster.members.iter().take(MAX_NAMED));

@@ -1,12 +1,13 @@
-//! Protects against CSV injection: a spreadsheet must not run a cell such as `=cmd|…` as a formula.
-//!
-//! Such a cell is written with an apostrophe in front, which marks text in spreadsheets. Reading
-//! removes the apostrophe.
+//! Protects the text of a cell from a spreadsheet. A formula gets an apostrophe, as in all our CSV
+//! files: see [`grapevine_util::formula`].
 //!
 //! A spreadsheet also reads `0123` as 123, and `+1-555-0100` as -654. Such a cell is written as
 //! `="0123"`, which shows only the text. It has no characters with which it could do more.
 
 use std::borrow::Cow;
+
+use grapevine_util::formula;
+pub(crate) use grapevine_util::formula::unguarded;
 
 use crate::identity::uid::parse_uuid;
 
@@ -19,18 +20,9 @@ const MAX_LITERAL_CHARS: usize = 255;
 pub(crate) fn guarded(text: &str) -> Cow<'_, str> {
     if is_converted(text) {
         format!("=\"{text}\"").into()
-    } else if runs(text.trim_start_matches('\'')) {
-        format!("'{text}").into()
     } else {
-        text.into()
+        formula::guarded(text)
     }
-}
-
-/// Returns the text of `cell`, without the apostrophe that [`guarded`] added.
-pub(crate) fn unguarded(cell: &str) -> &str {
-    let text = cell.strip_prefix('\'');
-    text.filter(|text| runs(text.trim_start_matches('\'')))
-        .unwrap_or(cell)
 }
 
 /// Returns the text of a cell such as `="0123"`.
@@ -58,17 +50,6 @@ fn is_converted(text: &str) -> bool {
         && parse_uuid(text).is_none()
 }
 
-/// Whether a spreadsheet would read `text` as a formula. A phone number that begins with `+` is not
-/// a formula.
-fn runs(text: &str) -> bool {
-    let is_of_number = |character: char| character.is_ascii_digit() || " -./()".contains(character);
-    match text.chars().next() {
-        Some('=' | '@' | '\t' | '\r' | '\n') => true,
-        Some('+' | '-') => !text[1..].chars().all(is_of_number),
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -80,6 +61,7 @@ mod tests {
             "@SUM(1)",
             "-1+cmd|x",
             "+x",
+            " =x",
             "'=x",
             "''=x",
         ] {

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use grapevine_crdt::raw::{
     Cell, Dot, Entity, FieldCell, HiddenValues, LwwMapView, Timestamp, Value,
 };
+use grapevine_model::conflict::DuplicateFilter;
 pub use grapevine_model::conflict::{Conflict, ConflictPosition, Settlement, Version};
 use serde_json::{Value as Json, json};
 
@@ -39,10 +40,17 @@ use crate::fields::{
 #[must_use]
 pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
     let entries = Entry::read_combined(entity);
-    let values = lost_values(entity).into_iter();
-    values
-        .map(|value| describe(entity, &entries, &value))
+    distinct(&lost_values(entity))
+        .map(|value| describe(entity, &entries, value))
         .collect()
+}
+
+/// Returns the values that users see: an edit that two nodes have applied is one conflict.
+pub(crate) fn distinct(values: &[LostValue]) -> impl Iterator<Item = &LostValue> {
+    let mut filter = DuplicateFilter::default();
+    values
+        .iter()
+        .filter(move |value| filter.is_first(value.position(), || value.bytes.clone()))
 }
 
 /// Names these values for a version.
@@ -54,7 +62,7 @@ pub(crate) fn hidden_values(values: &[LostValue]) -> HiddenValues {
     hidden
 }
 
-/// Returns the values of the [`conflicts`].
+/// Returns the values of the [`conflicts`], with their duplicates.
 pub(crate) fn lost_values(entity: &Entity) -> Vec<LostValue> {
     if !is_contact(entity) {
         return Vec::new();

@@ -2,9 +2,9 @@
 
 use std::{cell::LazyCell, sync::Arc};
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, OfflineWrite};
 use grapevine_model::{
-    DELETION_PREFIX, EditOutcome, EntityId, MergeContext, OfflineEdit, OfflineOperation,
+    DELETION_PREFIX, EditOutcome, EntityId, MergeContext, Mutation, OfflineEdit, OfflineOperation,
     offline_edit::{PreparedOperation, apply_once, has_edit_marker, remove},
 };
 use serde_json::Value;
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     ContactDraft, Creation, NewContact, Region, WriteStamp,
-    fields::{attributes::NAME, rules::InvalidField},
+    fields::{attributes::NAME, entries::part_writes, rules::InvalidField},
     identity::uid::{derived, first},
     undo::trash::deletion_mark,
 };
@@ -141,7 +141,7 @@ impl OfflineOperation for OfflineCreation {
         edit: &OfflineEdit,
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
-    ) -> (Vec<FieldCell>, EditOutcome) {
+    ) -> (Mutation, EditOutcome) {
         if !offline.entity.is_empty() {
             return self.operation.decide(edit, offline, context);
         }
@@ -156,6 +156,11 @@ impl OfflineOperation for OfflineCreation {
 }
 
 impl OfflineOperation for Operation {
+    fn carried_writes(&self, key: &FieldKey, cell: &Cell) -> Vec<Dot> {
+        key.attribute()
+            .map_or_else(Vec::new, |attribute| part_writes(attribute, cell))
+    }
+
     fn prepare_creation(
         self: Arc<Self>,
         id: &EntityId,
@@ -186,14 +191,14 @@ impl OfflineOperation for Operation {
         edit: &OfflineEdit,
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
-    ) -> (Vec<FieldCell>, EditOutcome) {
+    ) -> (Mutation, EditOutcome) {
         let dot = context.dot;
         let stamp = stamp(offline, context);
         let region = stamp.region;
         let marker = FieldKey::Attribute(edit.marker());
         let is_repeated = offline.entity.field(&marker).is_some();
         if is_repeated && !matches!(self, Self::Delete) && is_deleted_online(offline.entity) {
-            return (Vec::new(), EditOutcome::Gone);
+            return (Mutation::default(), EditOutcome::Gone);
         }
         let is_own = |dot| context.own.contains(&dot);
         let apply = |patch: &ContactPatch| {
@@ -258,7 +263,9 @@ impl OfflineOperation for Operation {
                 (cells, EditOutcome::Applied(Vec::new()))
             }),
             // With an edit marker, an unused key would look like that of a deleted contact.
-            Self::Delete if offline.entity.is_empty() => (Vec::new(), EditOutcome::AlreadyThere),
+            Self::Delete if offline.entity.is_empty() => {
+                (Mutation::default(), EditOutcome::AlreadyThere)
+            }
             Self::Delete => apply_once(offline, marker, dot, || {
                 if !offline.entity.is_visible() {
                     return (Vec::new(), EditOutcome::AlreadyThere);

@@ -29,6 +29,7 @@ mod write;
 pub(crate) use entry::Entry;
 pub(crate) use framing::without_provenance;
 pub(crate) use parts::{is_entry, rebase};
+pub(crate) use revision::part_writes;
 pub use view::with_visible_ids;
 pub(crate) use view::{combined, editable, last_values, plain_value, visible};
 pub use write::trim_conflicts;

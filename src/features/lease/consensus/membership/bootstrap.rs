@@ -203,7 +203,7 @@ impl Quorum {
             return Err(format!(
                 "there is no response or consent from {}. Voters may still work there, even if \
                  this node does not know them. Connect each of these members, or if it has \
-                 stopped for good, remove it with `grapevine cluster forget`",
+                 stopped for good, forget it with `grapevine cluster forget`",
                 missing.join(", ")
             ));
         }
@@ -321,7 +321,7 @@ fn check_survivors(survey: &Survey, ensembles: &Ensembles) -> Result<(), String>
     match members.find(|voter| !survey.states.contains_key(&voter.store)) {
         Some(missing) => Err(format!(
             "the former voter {} may not have handed over its leases; start it, or if it is lost, \
-             remove it with `grapevine cluster forget`",
+             forget it with `grapevine cluster forget`",
             missing.name
         )),
         None => Ok(()),

@@ -136,7 +136,7 @@ pub(crate) fn check_proposers(
     {
         Some(Voter { name, .. }) => Err(format!(
             "{name} may have named voters that the other members do not know; start it with the \
-             feature `lease`, or remove it with `grapevine cluster forget`"
+             feature `lease`, or forget it with `grapevine cluster forget`"
         )),
         None => Ok(()),
     }

@@ -130,9 +130,9 @@ impl Leasing {
             let unreadable = || LeaseError::Refused("the member list cannot be read".to_owned());
             let listed = self.read_member_list().await.ok_or_else(unreadable)?;
             check_voting_hubs(&listed, names)?;
-            // A seed may have become metered since this node reached it.
-            let is_seed = |member: &Member| member.metered && self.0.seeds.contains(&member.peer);
-            let has_metered_seed = listed.iter().any(is_seed);
+            // A seed may have become a leaf since this node reached it.
+            let is_seed = |member: &Member| member.is_leaf && self.0.seeds.contains(&member.peer);
+            let has_leaf_seed = listed.iter().any(is_seed);
             let without_leases = stores_without_leases(&listed);
             let ephemeral = ephemeral_stores(&listed);
             let hubs = self.members(listed).await;
@@ -175,7 +175,7 @@ impl Leasing {
                     self.reconfigure(request, above).await?;
                 }
                 Plan::Propose(proposal) => {
-                    if proposal.former().next().is_none() && !has_metered_seed {
+                    if proposal.former().next().is_none() && !has_leaf_seed {
                         self.check_seeds(&hubs).await?;
                     }
                     self.check_member_lists(&all_members, &responders).await?;
@@ -335,7 +335,7 @@ fn members_by_name(
         };
         if candidates.next().is_some() {
             return Err(format!(
-                "several members have the name {name:?}; remove the old one with \
+                "several members have the name {name:?}; forget the old one with \
                  `grapevine cluster forget`"
             ));
         }

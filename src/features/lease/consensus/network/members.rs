@@ -35,13 +35,13 @@ const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(10);
 const REMOVAL_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 impl Leasing {
-    /// Returns the unmetered members to which this node has a direct connection for sync.
+    /// Returns the hubs to which this node has a direct connection for sync.
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn connected(&self) -> BoxFuture<'_, BTreeMap<ReplicaId, Voter>> {
         Box::pin(async move {
-            let peers = self.0.driver.peers().await;
+            let peers = self.0.driver.reachable_peers().await;
             let up = peers.into_iter().filter_map(|peer| peer.info);
-            up.filter(|info| !info.metered)
+            up.filter(|info| !info.is_leaf)
                 .map(|info| {
                     let member = Voter {
                         name: info.name,
@@ -80,10 +80,10 @@ impl Leasing {
     }
 
     /// Returns the members of the cluster by their stores, this node included. Nobody dials a
-    /// metered member, so it only counts if it was named as a voter.
+    /// leaf, so it only counts if it was named as a voter.
     pub(crate) async fn members(&self, listed: Vec<Member>) -> BTreeMap<Uuid, Voter> {
         let listed = listed.into_iter();
-        let listed = listed.filter(|member| !member.metered || self.is_voter(member.store_id));
+        let listed = listed.filter(|member| !member.is_leaf || self.is_voter(member.store_id));
         // A later incarnation of a store replaces an earlier one.
         let listed = listed.map(|member| Voter {
             name: member.name,
@@ -92,7 +92,7 @@ impl Leasing {
         });
         // The member list of a peer arrives a moment after its connection.
         let connected = self.connected().await.into_values();
-        let ours = (!self.0.peers.is_metered()).then(|| self.0.ours.clone());
+        let ours = (!self.0.peers.is_leaf()).then(|| self.0.ours.clone());
         let all = listed.chain(connected).chain(ours);
         all.map(|member| (member.store, member)).collect()
     }
@@ -173,7 +173,7 @@ impl Leasing {
         }
         Err(format!(
             "{silent} does not respond, and may not know the new members {}, which would be most \
-             of the voters. Connect it, or if it has stopped for good, remove it with \
+             of the voters. Connect it, or if it has stopped for good, forget it with \
              `grapevine cluster forget`",
             unknown.join(", ")
         ))
@@ -229,8 +229,8 @@ impl Leasing {
             let mut connected = self.callable().await;
             connected.retain(|_, store| !without_leases.contains(store));
             let is_new = self.0.started.elapsed() < STARTUP_GRACE_PERIOD;
-            // A metered node keeps only one connection.
-            let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
+            // A leaf keeps only one connection.
+            let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_leaf());
             let refused = self.0.driver.refused();
             let mut members = self.members(listed).await;
             members.retain(|store, _| !without_leases.contains(store));
@@ -270,7 +270,7 @@ impl Leasing {
         self.0.participant.learn(&report.state.ensembles).await;
         // Hubs learn no ensembles from a leaf with a key. If a restore has made them forget one,
         // the leaf must forget it too, or the voters would refuse all its commands.
-        if self.0.peers.is_metered()
+        if self.0.peers.is_leaf()
             && report.state.ensembles.current().is_some()
             && !record
                 .state
@@ -301,7 +301,7 @@ impl Leasing {
     }
 
     fn query_timeout(&self) -> Duration {
-        if self.0.peers.is_metered() {
+        if self.0.peers.is_leaf() {
             METERED_QUERY_TIMEOUT
         } else {
             QUERY_TIMEOUT
@@ -325,10 +325,10 @@ impl Leasing {
 /// Fails if `names` has a leaf or an ephemeral node.
 pub(crate) fn check_voting_hubs(listed: &[Member], names: &[String]) -> Result<(), LeaseError> {
     let is_refused = |member: &&Member| !member.is_voting_hub() && names.contains(&member.name);
-    let Some(Member { name, metered, .. }) = listed.iter().find(is_refused) else {
+    let Some(Member { name, is_leaf, .. }) = listed.iter().find(is_refused) else {
         return Ok(());
     };
-    let reason = if *metered {
+    let reason = if *is_leaf {
         "has a metered link and cannot vote, because voters need direct links to each other"
     } else {
         "is ephemeral and cannot vote, because it leaves the cluster when it stops"

@@ -1,58 +1,32 @@
 // Work without a network: whether it is possible here, what waits, and what was refused.
 import { editedMember, isRemoval } from "../../../../../clients/javascript/src/copy/edits.js";
-import { discard, forget, resend, retry } from "../../../../../clients/javascript/src/copy/sync/pending.js";
+import { retry } from "../../../../../clients/javascript/src/copy/sync/pending.js";
 import { formatJson } from "../../../../../clients/javascript/src/util.js";
-import { copy, describeRefusal, mayWrite } from "../data.js";
+import { changes, chooseCopy, describeRefusal, grapevine, isAdmin, isCopyChosen, keepsCopy, mayWrite, outbox } from "../data.js";
 import { t } from "../texts/views.js";
 import { chooseLanguage, LANGUAGES, language } from "../texts.js";
-import { Ago, Empty, Failure, html, link, nameOfCollection, useCopyState, useData } from "../ui.js";
+import { Ago, Empty, Failure, html, link, nameOfCollection, useCopyState, useData, useLatest } from "../ui.js";
+import { useEffect, useState } from "../vendor/hooks.js";
 import { Value } from "./contacts/conflicts.js";
 import { patchRows } from "./maps/values.js";
 import { Discard } from "./pending.js";
 
-/** @typedef {import("../../../../../clients/javascript/src/client.js").PendingEdit} PendingEdit */
-
-/**
- * @typedef {object} Item A pending change, or an edit that is set aside.
- * @property {string} id
- * @property {import("../../../../../clients/javascript/src/client.js").Edit[]} edits
- * @property {string} [reason]
- * @property {string} [href] The record on which the person can correct it.
- * @property {(tables: any) => unknown} send
- * @property {(tables: any) => unknown} drop
- */
-
-/** @returns {Promise<Item[]>} */
-async function readItems() {
-  const [pending = [], setAside = []] = await Promise.all([copy?.pending(), copy?.setAside()]);
-  /** @type {Item[]} */
-  const changes = pending.map((change) => ({
-    id: change.edits[0].id,
-    edits: change.edits,
-    reason: change.refusal && describeRefusal(change.refusal),
-    href: { contacts: link("contacts", "id", change.key, "edit"), maps: link("maps", "id", change.key) }[change.collection],
-    send: (tables) => retry(tables, change),
-    drop: (tables) => discard(tables, change),
-  }));
-  return changes.concat(
-    setAside.map(({ seq, edit, isDraft }) => ({
-      id: String(seq),
-      edits: [edit],
-      reason: isDraft ? t.offline.draft : t.offline.set_aside,
-      send: (tables) => resend(tables, seq),
-      drop: (tables) => forget(tables, seq),
-    })),
-  );
-}
+/** @import { PendingChange, PendingEdit } from "../../../../../clients/javascript/src/client.js" */
 
 export default function Device() {
   const state = useCopyState();
-  const { data: items = [] } = useData(readItems, []);
-  const failed = items.filter(({ reason }) => reason);
-  const waiting = items.filter(({ reason }) => !reason);
-  const cards = (/** @type {Item[]} */ items) =>
-    html`<ul class="cards">${items.map((item) => html`<${Card} key=${item.id} item=${item} />`)}</ul>`;
-  const isReady = isSecureContext && Boolean(navigator.serviceWorker);
+  const { data: items = [] } = useData(async () => (await outbox?.pending()) ?? [], [outbox]);
+  const failed = items.filter(({ refusal }) => refusal);
+  const waiting = items.filter(({ refusal }) => !refusal);
+  const cards = (/** @type {PendingChange[]} */ changes) =>
+    html`<ul class="cards">${changes.map((change) => html`<${Card} key=${`${change.state} ${change.edits[0].seq}`} change=${change} />`)}</ul>`;
+  const hasCopy = useLatest(changes, "state", () => keepsCopy);
+  const isReady = hasCopy && isSecureContext && Boolean(navigator.serviceWorker);
+  const [summary, help] = isReady
+    ? [t.offline.ready, t.offline.copy]
+    : hasCopy
+      ? [t.offline.insecure, t.offline.insecureHelp]
+      : [t.offline.noCopy, t.offline.noCopyHelp];
   return html`<div class="page">
     <header class="page-head">
       <h1>${t.offline.title}</h1>
@@ -64,11 +38,12 @@ export default function Device() {
       </label>
     </header>
     <p class=${`summary ${isReady ? "online" : "waiting"}`}>
-      <span class="dot"></span>${isReady ? t.offline.ready : t.offline.insecure}
+      <span class="dot"></span>${summary}
     </p>
-    <p class="muted">${isReady ? t.offline.copy : t.offline.insecureHelp}</p>
+    <p class="muted">${help}</p>
+    ${isAdmin() && html`<${KeepCopy} />`}
     ${state && state.partial.length > 0 && html`<p class="muted">${t.offline.tooLarge}: ${state.partial.map(nameOfCollection).join(", ")}</p>`}
-    ${state?.syncedAt && html`<p class="muted">${t.offline.synced}: <${Ago} at=${state.syncedAt} /></p>`}
+    ${hasCopy && state?.syncedAt && html`<p class="muted">${t.offline.synced}: <${Ago} at=${state.syncedAt} /></p>`}
     <${Failure} error=${state?.isOnline && state.error} />
     ${
       failed.length > 0 &&
@@ -82,21 +57,40 @@ export default function Device() {
   </div>`;
 }
 
-/** @param {Item[]} items */
-async function sendAgain(items) {
-  for (const { send } of items) await copy?.changeQueue(send);
+function KeepCopy() {
+  const [isChosen, setChosen] = useState(() => isCopyChosen(grapevine.token));
+  useEffect(() => {
+    // Another tab can change it.
+    const update = () => setChosen(isCopyChosen(grapevine.token));
+    addEventListener("storage", update);
+    return () => removeEventListener("storage", update);
+  }, []);
+  const toggle = () => {
+    setChosen(!isChosen);
+    return chooseCopy(!isChosen);
+  };
+  return html`<label class="choice"><input type="checkbox" checked=${isChosen} onChange=${toggle} />${t.signIn.keepCopy}</label>`;
 }
 
-/** @param {{ item: Item }} properties */
-function Card({ item }) {
-  const { edits, reason, href, drop } = item;
+/** @param {PendingChange[]} changes */
+async function sendAgain(changes) {
+  for (const change of changes) await outbox?.changeQueue((tables) => retry(tables, change));
+}
+
+/** @param {{ change: PendingChange }} properties */
+function Card({ change }) {
+  const { collection, key, state, edits, refusal } = change;
+  const reason = refusal && describeRefusal(refusal);
+  // A change that is set aside is on no record, so the person cannot correct it there.
+  const href =
+    state === "refused" && { contacts: link("contacts", "id", key, "edit"), maps: link("maps", "id", key) }[collection];
   return html`<li class="card">
     ${edits.map((edit) => html`<${What} edit=${edit} />`)}
     ${reason && html`<p class="note">${reason}</p>`}
     <div class="actions">
-      ${reason && mayWrite && html`<button type="button" onClick=${() => sendAgain([item])}>${t.offline.resend}</button>`}
+      ${reason && mayWrite && html`<button type="button" onClick=${() => sendAgain([change])}>${t.offline.resend}</button>`}
       ${reason && mayWrite && href && html`<a class="button" href=${href}>${t.common.edit}</a>`}
-      <${Discard} drop=${drop} />
+      <${Discard} change=${change} />
     </div>
   </li>`;
 }

@@ -16,12 +16,16 @@ const NESTED = [
   "lazy_views/import/import_options",
   "lazy_views/import/import_report",
   "lazy_views/import/import_undo",
+  "lazy_views/admin/hub_graph",
   "lazy_views/admin/invitations",
   "lazy_views/admin/invite",
   "lazy_views/admin/layout",
+  "lazy_views/admin/members",
+  "lazy_views/graph",
   "lazy_views/maps/columns",
   "lazy_views/maps/conflicts",
   "lazy_views/maps/files",
+  "lazy_views/maps/folders",
   "lazy_views/maps/query",
   "lazy_views/maps/record_form",
   "lazy_views/maps/schema_editor",
@@ -32,6 +36,8 @@ const NESTED = [
   "lazy_views/maps/values",
   "lazy_views/page_cache",
   "lazy_views/pending",
+  "lazy_views/styles",
+  "lazy_views/without_copy",
   "texts/import",
   "texts/invitations",
   "lazy_views/admin/transfer_job",
@@ -44,13 +50,18 @@ const NESTED = [
   "vendor/qr",
   "../client/copy/app/files/attachment",
   "../client/copy/app/files/sha256",
+  "../client/copy/sync/contact_change",
   "../client/copy/sync/deferred",
+  "../client/copy/sync/deleted",
   "../client/copy/sync/download",
   "../client/copy/sync/enqueue",
   "../client/copy/sync/index",
   "../client/copy/sync/join",
+  "../client/copy/sync/map_change",
+  "../client/copy/sync/new_rights",
   "../client/copy/sync/page_request",
   "../client/copy/sync/pending",
+  "../client/copy/sync/request",
   "../client/copy/sync/results",
   "../client/copy/sync/set_aside",
   "../client/copy/sync/transfer_size",
@@ -74,8 +85,8 @@ async function keepForOffline() {
   const { active } = await navigator.serviceWorker.ready;
   const loaded = performance.getEntriesByType("resource").map(({ name }) => new URL(name).pathname);
   const texts = Object.keys(LANGUAGES).map((id) => pathOf(`texts/${id}.js`));
-  const styles = pathOf("maps.css");
-  const files = [...loaded.filter((name) => name.startsWith(`${PATH}/web/`)), ...texts, styles, ...modules];
+  const styles = ["graph.css", "maps.css"].map(pathOf);
+  const files = [...loaded.filter((name) => name.startsWith(`${PATH}/web/`)), ...texts, ...styles, ...modules];
   const version = import.meta.url.split("/").at(-4);
   active?.postMessage({ version, files: ["./", ...new Set(files)] });
 }

@@ -2,7 +2,7 @@
 import { discard } from "../../../../../clients/javascript/src/copy/sync/pending.js";
 // A form must be able to save, even if the network ends right after it has loaded.
 import "../../../../../clients/javascript/src/copy/sync/index.js";
-import { copy, describeRefusal } from "../data.js";
+import { describeRefusal, outbox } from "../data.js";
 import { t } from "../texts/views.js";
 import { ask, html } from "../ui.js";
 
@@ -11,15 +11,15 @@ export function Pending({ change, children }) {
   if (!change) return null;
   if (!change.refusal) return html`<p class="note">${t.contacts.waits}</p>`;
   return html`<div class="failure" role="alert">
-    ${children || describeRefusal(change.refusal)} <${Discard} drop=${(/** @type {any} */ tables) => discard(tables, change)} />
+    ${children || describeRefusal(change.refusal)} <${Discard} change=${change} />
   </div>`;
 }
 
-/** @param {{ drop: (tables: any) => unknown }} properties */
-export function Discard({ drop }) {
+/** @param {{ change: import("../data.js").PendingChange }} properties */
+export function Discard({ change }) {
   const confirm = async () => {
     if (await ask(t.offline.confirmDiscard(1), { help: t.offline.confirmDiscardHelp, yes: t.common.discard }))
-      await copy?.changeQueue(drop);
+      await outbox?.changeQueue((tables) => discard(tables, change));
   };
   return html`<button type="button" onClick=${confirm}>${t.common.discard}</button>`;
 }

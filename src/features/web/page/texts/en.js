@@ -113,6 +113,8 @@ export default {
     title: "Sign in",
     help: "This cluster needs an access token. An admin creates tokens under “Access”, or with the command grapevine token new.",
     token: "Access token",
+    keepCopy: "Keep a copy on this device",
+    keepCopyHelp: "Without this, the browser stores neither an admin's token nor data. Other tokens always keep a copy.",
     submit: "Sign in",
     wrong: "This token is not valid, or has expired.",
     unsent: (/** @type {number} */ n) =>

@@ -114,6 +114,8 @@ export default {
     title: "Đăng nhập",
     help: "Cụm máy này cần mã truy cập. Quản trị viên tạo mã trong phần “Truy cập”, hoặc bằng lệnh grapevine token new.",
     token: "Mã truy cập",
+    keepCopy: "Giữ một bản sao trên thiết bị này",
+    keepCopyHelp: "Nếu không chọn, trình duyệt không lưu mã của quản trị viên và dữ liệu. Các mã khác luôn giữ bản sao.",
     submit: "Đăng nhập",
     wrong: "Mã này không hợp lệ, hoặc đã hết hạn.",
     unsent: (n) =>

@@ -101,11 +101,25 @@ function waitForPhoto(page, name) {
 }
 
 test("the tutorial quotes the code of the checklist", async () => {
-  const files = ["src/data.ts", "src/card.tsx", "src/items.tsx", "src/note.tsx", "src/photos.tsx", "grapevine.toml"].map((name) =>
-    readFile(join(example, name), "utf8"),
-  );
+  const files = [
+    "src/data.ts",
+    "src/main.tsx",
+    "src/card.tsx",
+    "src/items.tsx",
+    "src/note.tsx",
+    "src/photos.tsx",
+    "grapevine.toml",
+  ].map((name) => readFile(join(example, name), "utf8"));
   const code = (await Promise.all(files)).join();
   for (const block of [...blocks("ts"), ...blocks("toml")]) assert.ok(code.includes(block), block);
+});
+
+test("the guide to sharing quotes the code of the checklist", async () => {
+  const files = [join(root, "docs/guides/sharing.md"), join(example, "src/sharing.tsx"), join(example, "grapevine.toml")];
+  const [guide, ...code] = await Promise.all(files.map((path) => readFile(path, "utf8")));
+  const quotes = [...guide.matchAll(/```\w+\n(.*?)\n```/gs)];
+  assert.equal(quotes.length, 7);
+  for (const [, quote] of quotes) assert.ok(code.join().replace(/^ +/gm, "").includes(quote), quote);
 });
 
 test("two users of the checklist work offline, and lose no edit", async (t) => {
@@ -154,15 +168,12 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
 
   await stop("SIGINT");
   for (const { page, item, note } of devices) {
-    // The result is begun first and saved last. That must not undo the edits in between.
     await page.getByLabel("Result").fill(note);
     await page.getByRole("checkbox", { name: item }).click();
     await press(page, "Use one");
     await page
       .getByLabel("Add a photo")
       .setInputFiles({ name: `${item}.png`, mimeType: "image/png", buffer: await page.screenshot() });
-    await waitForText(page, "Offline, 3 to send");
-    await press(page, "Save");
     await waitForText(page, "Offline, 4 to send");
     await page.reload();
     await waitForPhoto(page, `${item}.png`);
@@ -219,16 +230,35 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
   await press(ann, `Move ${fifth} up`);
   await until(async () => `${await titles(bob)}` === `Oil,Coolant,Lights,${fifth},${fourth}`, "the item moves");
 
-  // Bob saves while Ann types. His tick shows that his result has reached her device.
-  await ann.getByLabel("Result").fill("Washed");
+  // Bob types while Ann composes a word. His tick shows that his result has reached her device.
+  await ann.getByLabel("Result").fill("Wash");
+  await ann.getByLabel("Result").dispatchEvent("compositionstart");
   await bob.getByLabel("Result").fill("Flat tyre");
-  await press(bob, "Save");
   await bob.getByRole("checkbox", { name: "Lights" }).click();
   await ann.getByRole("checkbox", { name: "Lights", checked: true }).waitFor();
-  await press(ann, "Save");
+  await ann.getByLabel("Result").fill("Washed");
+  await ann.getByLabel("Result").blur();
   await waitForText(ann, "Flat tyre");
   await choose("Washed");
   assert.ok(await bob.getByRole("checkbox", { name: "Lights" }).isChecked());
+
+  // Ann shares a private list, as docs/guides/sharing.md says.
+  await press(ann, "New list");
+  await ann.getByLabel("E-mail address").fill("Bob@example.org");
+  await ann.getByLabel("Vehicle").fill("Bus 2");
+  await press(ann, "Add");
+  await waitForText(ann, "Bus 2");
+  await press(ann, "Share");
+  await ann.getByText("bob@example.org: write, saved").waitFor();
+  await bob.goto(new URL(String(await ann.getByRole("link", { name: "Link for members" }).getAttribute("href")), site).href);
+  await waitForText(bob, "Bus 2");
+  await bob.getByRole("checkbox", { name: "Oil" }).click();
+  await ann.getByRole("checkbox", { name: "Oil", checked: true }).waitFor();
+  for (const { page } of devices) assert.deepEqual(await barriers(page), []);
+  await screenshot(ann, "checklist-sharing");
+  await press(ann, "Revoke");
+  await waitForText(bob, "This list is not shared with you.");
+  await bob.getByText("Bus 2").waitFor({ state: "detached" });
   const errors = devices.flatMap((device) => device.errors);
   assert.deepEqual(errors, earlyDownloads);
 });

@@ -5,7 +5,7 @@ import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
 import { barriers, startBrowser, visit } from "../browser.js";
 
-test("an admin invites two shops, revokes the invitation, and locks out a live shop and a removed one", async (t) => {
+test("an admin invites two shops, revokes the invitation, and locks out a live shop and a forgotten one", async (t) => {
   const [cluster, browser] = await Promise.all([Cluster.start(1), startBrowser()]);
   t.after(() => Promise.all([browser.close(), cluster.close()]));
   const [{ url, peer }] = cluster.nodes;
@@ -31,7 +31,7 @@ test("an admin invites two shops, revokes the invitation, and locks out a live s
   await page.getByText(invitation).waitFor({ state: "detached" });
 
   await cluster.join("shop1", invitation);
-  const removed = await cluster.join("shop2", invitation);
+  const forgotten = await cluster.join("shop2", invitation);
   await page.getByText("2 of 3 joined").waitFor();
   await click("Revoke");
   await click("Revoke", dialog);
@@ -40,14 +40,14 @@ test("an admin invites two shops, revokes the invitation, and locks out a live s
   const row = (/** @type {string} */ name) => page.getByRole("row", { name });
   for (const name of ["shop1", "shop2"]) await row(name).waitFor();
   await until(async () => (await admin.cluster.converged({ wait: 5 })).converged, "the hub has stored both members", 60);
-  await removed.kill();
+  await forgotten.kill();
   await click("Lock out", row("shop1"));
   await click("Lock out", dialog);
   await page.getByText("Lock out any that you do not know: shop2").waitFor();
   await row("shop1").waitFor({ state: "detached" });
 
-  await click("Remove", row("shop2"));
-  await click("Remove", dialog);
+  await click("Forget", row("shop2"));
+  await click("Forget", dialog);
   await row("shop2").waitFor({ state: "detached" });
   await click("Lock out a leaf");
   await page.getByLabel("Name of the leaf").fill("shop2");

@@ -431,8 +431,8 @@ test("a closed cluster asks for a token, and the page shows what the token allow
   await closed.close();
 });
 
-test("the examples work as they stand", async () => {
-  const folder = new URL("../../../../../examples/web/", import.meta.url);
+test("the visit counter of the examples works as it stands", async () => {
+  const folder = new URL("../../../../../examples/", import.meta.url);
   const server = createServer(async ({ url = "/" }, response) => {
     const html = await readFile(new URL(`.${url}`, folder), "utf8").catch(() => "");
     response.setHeader("Content-Type", "text/html").end(html.replaceAll("http://127.0.0.1:7801", urls[0]));
@@ -441,22 +441,6 @@ test("the examples work as they stand", async () => {
   const site = `http://localhost:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`;
   const { page, context } = await visit(browser, `${site}/visits.html`);
   await page.getByText(/opened \d+ times/).waitFor();
-  await page.goto(`${site}/notebook.html`);
-  await page.getByText("All notes are saved").waitFor();
-  await page.getByRole("button").click();
-  await page.getByPlaceholder("Text").fill("hello");
-  await page.keyboard.press("Tab");
-  await until(async () => {
-    const { items } = await grapevine.maps.list({ prefix: "notebook/" });
-    return items.some(({ fields }) => fields.text === "hello");
-  }, "the note is on the nodes");
-  const [{ key }] = (await grapevine.maps.list({ prefix: "notebook/" })).items;
-  await page.getByPlaceholder("Text").fill("Ann types");
-  await grapevine.maps.patch(key, { title: "arrived", text: "Bob saves" });
-  await until(async () => (await page.getByPlaceholder("Title").inputValue()) === "arrived", "the page has Bob's change");
-  await page.keyboard.press("Tab");
-  await page.getByRole("button", { name: 'Keep "Bob saves"' }).click();
-  await until(async () => (await page.getByPlaceholder("Text").inputValue()) === "Bob saves", "the conflict is resolved");
   await context.close();
   server.close();
 });

@@ -37,6 +37,7 @@ async function signOut(page) {
 /** Signs in, and waits until the page works without a network. @param {Page} page @param {string} token */
 async function signIn(page, token) {
   await page.getByLabel("Access token").fill(token);
+  await page.getByLabel("Keep a copy on this device").check();
   await page.getByRole("button", { name: "Sign in" }).click();
   await page.getByText("Connected to").waitFor();
   await until(async () => (await copiedKeys(page)).includes("ida"), "the browser has the contact");
@@ -64,7 +65,7 @@ test("the first token is not lost to the 401 of a second tab", async () => {
   });
   await page.getByRole("button", { name: "Create the first token" }).click();
   admin = new Grapevine({ nodes: url, token: (await page.locator(".secret code").textContent({ timeout: 30_000 })) ?? "" });
-  await other.getByRole("option").waitFor();
+  await page.getByText("New token").waitFor();
   assert.equal(await page.locator(".secret code").textContent(), admin.token);
   await context.close();
 });

@@ -105,3 +105,33 @@ test("an admin stores a schema, which marks an old map and refuses a bad edit at
   assert.deepEqual(errors, []);
   await context.close();
 });
+
+test("all prefixes are offered in pages, and the keys inside them are skipped", async () => {
+  const folders = Array.from({ length: 40 }, (_, index) => `many/${10 + index}/`);
+  // The first folder alone fills the table, and has keys with the last of all characters.
+  const first = Array.from({ length: 520 }, (_, index) => `${folders[0]}${index < 15 ? "\u{10ffff}" : ""}${index}`);
+  const others = folders.flatMap((folder) => Array.from({ length: 11 }, (_, index) => `${folder}x${index}`));
+  const writes = [...first, ...others, "many/15", "many/z"].map((key) => ({
+    collection: "maps",
+    op: "put",
+    key,
+    fields: { n: 1 },
+  }));
+  const client = new Grapevine({ nodes: [url] });
+  await client.request("POST", "/v1/batch", { json: { writes } });
+  await assert.rejects(client.request("GET", "/v1/maps", { query: { after: "a", descending: true } }), { status: 400 });
+
+  const { page, context, errors } = await visit(browser, `${url}/#/maps?prefix=many/`);
+  const buttons = page.getByRole("navigation", { name: "Prefixes" }).getByRole("button");
+  const [skip] = await Promise.all([page.waitForRequest(/after=/), click(page, "Look for more prefixes")]);
+  assert.match(skip.url(), /limit=10\b/);
+  await buttons.getByText("many/49/").waitFor();
+  assert.deepEqual(
+    (await buttons.allTextContents()).filter((name) => /^many\/./.test(name)),
+    folders,
+  );
+  await filter(page, "No.=1");
+  await page.getByRole("alert").getByText("Compare fields").waitFor();
+  assert.deepEqual(errors, []);
+  await context.close();
+});

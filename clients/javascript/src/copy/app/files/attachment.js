@@ -1,14 +1,13 @@
 // The description of a file in its record, and the keys of the file's parts.
 
 import { GrapevineError } from "../../../error.js";
-import { LONE_SURROGATE, uuid } from "../../../util.js";
+import { LONE_SURROGATE, MAX_KEY_BYTES, uuid } from "../../../util.js";
 import { isObject } from "../../merge_patch.js";
 import { Sha256 } from "./sha256.js";
 
 /** @import { Attachment } from "../../../types.js" */
 
 export const PART_BYTES = 262_144;
-const MAX_KEY_BYTES = 1_024;
 const FILE_SUFFIX = /\/~files\/[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export const BINARY_TYPE = "application/octet-stream";
 
@@ -73,6 +72,9 @@ export function attachmentsOf(field) {
   return ids.flatMap((id) => parseAttachment(field[id]) ?? []);
 }
 
+/** @param {Blob | Uint8Array} content */
+export const sizeOf = (content) => (content instanceof Uint8Array ? content.length : content.size);
+
 /** @param {number} size @param {number} maxFileBytes */
 export function sizeError(size, maxFileBytes) {
   if (size <= maxFileBytes) return undefined;
@@ -83,20 +85,23 @@ export function sizeError(size, maxFileBytes) {
 /**
  * Reads a new file of the record `key`.
  * @param {string} key
- * @param {Blob & { name?: string }} blob
+ * @param {Blob | Uint8Array} content
+ * @param {{ name?: string, type?: string }} options
  */
-export async function splitBlob(key, blob, name = blob.name) {
+export async function splitFile(key, content, options) {
+  const { name = Object(content).name, type = Object(content).type || BINARY_TYPE } = options;
+  const size = sizeOf(content);
   const file = `${key}/~files/${uuid()}`;
   if (!isValidKey(file)) throw new RangeError("the key of the record is too long for a file");
   const hash = new Sha256();
   const parts = [];
-  for (let offset = 0; offset < blob.size; offset += PART_BYTES) {
-    const part = new Uint8Array(await blob.slice(offset, offset + PART_BYTES).arrayBuffer());
+  for (let offset = 0; offset < size; offset += PART_BYTES) {
+    const slice = content.slice(offset, offset + PART_BYTES);
+    const part = new Uint8Array(slice instanceof Uint8Array ? slice : await slice.arrayBuffer());
     hash.update(part);
     parts.push(part);
   }
-  const type = blob.type || BINARY_TYPE;
   /** @type {Attachment} */
-  const attachment = { file, size: blob.size, type, sha256: hash.finish(), ...(name && { name }) };
+  const attachment = { file, size, type, sha256: hash.finish(), ...(name && { name }) };
   return { attachment, parts };
 }

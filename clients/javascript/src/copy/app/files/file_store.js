@@ -123,7 +123,11 @@ export class FileStore {
     return this.#database.read(["parts"], ({ parts }) => parts.get([id, index]));
   }
 
-  /** Returns nothing unless the file is complete. @param {Attachment} attachment */
+  /**
+   * Returns the parts of a file, if it is complete.
+   * @param {Attachment} attachment
+   * @returns {Promise<Uint8Array<ArrayBuffer>[] | undefined>}
+   */
   async read(attachment) {
     const id = cacheId(attachment);
     const content = await this.#database.read(["files", "parts"], async ({ files, parts }) =>
@@ -131,7 +135,7 @@ export class FileStore {
     );
     // A full disk must not prevent reading.
     await this.#updateEntry(id, { usedAt: Date.now() }).catch(() => {});
-    return content && new Blob(content, { type: attachment.type });
+    return content;
   }
 
   /** Returns false if another tab is moving a part of the file. @param {Attachment} attachment */

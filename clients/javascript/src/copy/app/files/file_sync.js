@@ -3,6 +3,7 @@
 import { GrapevineError } from "../../../error.js";
 import { formatJson, sleep } from "../../../util.js";
 import { isObject } from "../../merge_patch.js";
+import { withFolders } from "../folders.js";
 import { cacheId, memberName, partSize, recordKey } from "./attachment.js";
 import { Downloads } from "./downloads.js";
 import { FileStore, isUnsent } from "./file_store.js";
@@ -51,11 +52,7 @@ export class FileSync {
       // The record may only have left the filter.
       if (records.filter?.appliesTo({ collection: "maps", key })) return true;
       // The file may have moved. Or its record has died with the same node, and is set aside.
-      const sources = await Promise.all([
-        records.list("maps"),
-        records.pending(),
-        records.setAside(),
-      ]);
+      const sources = await Promise.all([records.list("maps"), records.pending()]);
       return formatJson(sources).includes(memberName(attachment));
     };
     const events = { onStart: context.notify, onEnd: this.#onStep.bind(this) };
@@ -89,7 +86,10 @@ export class FileSync {
     });
     signal.addEventListener("abort", () => this.#context.notify());
     // The copy must open also on a full disk, or while another tab signs out.
-    await this.#store.removeCached(({ file }) => !allows("kv", file)).catch(() => {});
+    await this.#database
+      .read(["meta"], ({ meta }) => withFolders(meta, allows))
+      .then((mayRead) => this.#store.removeCached(({ file }) => !mayRead("kv", file)))
+      .catch(() => {});
     if (signal.aborted) return this.#context.notify();
     await this.#refresh().catch((error) => signal.aborted || Promise.reject(error));
     for (const loop of this.#loops) loop.run(signal);
@@ -166,6 +166,12 @@ export class FileSync {
     await this.changed(cacheId(attachment));
   }
 
+  /** Removes cached files. @param {(file: string) => boolean} isUnwanted */
+  async evict(isUnwanted) {
+    await this.#store.removeCached(({ file }) => isUnwanted(file));
+    this.#context.notify();
+  }
+
   /** Evicts all files that a node has, except those in use. */
   freeSpace() {
     return this.#store.trim(0, this.#context.interests);
@@ -217,7 +223,7 @@ export class FileSync {
     const waitingFiles = unsent.length - failedFiles;
     const { state } = this.#records;
     if (state.waitingFiles !== waitingFiles || state.failedFiles !== failedFiles)
-      this.#records.setFileCounts({ waitingFiles, failedFiles });
+      this.#records.setState({ waitingFiles, failedFiles });
     // A discarded file must not wait for the end of the pause after its refusal.
     if (
       id &&

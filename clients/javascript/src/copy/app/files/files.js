@@ -1,7 +1,8 @@
 // The files of a copy. It remembers which ones the application needs, across tokens and users.
 
+import { hasBinaryBlobs } from "../../../platform.js";
 import { setBounded } from "../../../util.js";
-import { cacheId, parseAttachment, sizeError, splitBlob } from "./attachment.js";
+import { cacheId, parseAttachment, sizeError, sizeOf, splitFile } from "./attachment.js";
 import { addUpload, cacheCost, FILE_TABLES } from "./file_store.js";
 import { FileSync } from "./file_sync.js";
 import { LiveFile } from "./live_file.js";
@@ -63,24 +64,32 @@ export class Files {
     return this.#sync;
   }
 
+  /** Removes the cached files with some keys. @param {(file: string) => boolean} isUnwanted */
+  evict(isUnwanted) {
+    return this.#sync?.evict(isUnwanted);
+  }
+
   retry() {
     this.#sync?.retry();
   }
 
   /**
    * @param {string} key Of the record.
-   * @param {Blob} blob
-   * @param {string | undefined} name
+   * @param {Blob | Uint8Array} content
+   * @param {{ name?: string, type?: string }} options
    * @param {(attachment: Attachment, write: SideWrite) => Promise<void>} editRecord
    */
-  async attach(key, blob, name, editRecord) {
-    if (!(blob instanceof Blob)) throw new TypeError("the file must be a Blob or a File");
-    const error = sizeError(blob.size, this.#maxFileBytes);
+  async attach(key, content, options, editRecord) {
+    if (!(content instanceof Uint8Array || (hasBinaryBlobs() && content instanceof Blob)))
+      throw new TypeError(
+        "the file must be a Uint8Array, or outside React Native a Blob or a File",
+      );
+    const error = sizeError(sizeOf(content), this.#maxFileBytes);
     if (error) throw error;
     const { state } = await this.#session.writableStore();
     if (state.waitingFiles + state.failedFiles >= MAX_UNSENT_FILES)
       throw new RangeError(`${MAX_UNSENT_FILES} files are not sent: send or discard some first`);
-    const { attachment, parts } = await splitBlob(key, blob, name);
+    const { attachment, parts } = await splitFile(key, content, options);
     /** @type {SideWrite["run"]} */
     const run = (tables) => addUpload(tables, attachment, parts);
     const write = () => editRecord(attachment, { tables: FILE_TABLES, run });

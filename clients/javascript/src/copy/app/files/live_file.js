@@ -1,6 +1,7 @@
-// One file for a user interface: its state, and its content as a `Blob` and a URL.
+// One file for a user interface: its state, and its content with a URL.
 
-import { safeUrl } from "../../../util.js";
+import { abortReason, hasBinaryBlobs, throwIfAborted } from "../../../platform.js";
+import { concatBytes, passiveType, safeUrl, toBase64 } from "../../../util.js";
 import { Live } from "../live.js";
 
 /** @import { Session } from "../session.js" */
@@ -9,6 +10,18 @@ import { Live } from "../live.js";
 /** @type {FileStatus} */
 const INITIAL = { state: "on_its_way", transferredBytes: 0 };
 
+/** @typedef {{ url: string, blob?: Blob, bytes?: Uint8Array }} Content */
+
+/** @param {Uint8Array<ArrayBuffer>[]} parts @param {string} type @returns {Promise<Content>} */
+async function contentOf(parts, type) {
+  if (hasBinaryBlobs()) {
+    const blob = new Blob(parts, { type });
+    return { blob, url: await safeUrl(blob) };
+  }
+  const bytes = concatBytes(parts);
+  return { bytes, url: `data:${passiveType(type)};base64,${toBase64(bytes)}` };
+}
+
 /**
  * Calls `set` with each new status. Returns the function that ends this.
  * @param {Session} session
@@ -16,13 +29,13 @@ const INITIAL = { state: "on_its_way", transferredBytes: 0 };
  * @param {(status: FileStatus) => void} set
  */
 function follow(session, attachment, set) {
-  /** @type {{ blob: Blob, url: string } | undefined} */
+  /** @type {Content | undefined} */
   let content;
   let { database } = session;
   let isActive = true;
   let updates = Promise.resolve();
   const dropContent = () => {
-    if (content) URL.revokeObjectURL(content.url);
+    if (content?.blob) URL.revokeObjectURL(content.url);
     content = undefined;
   };
   const update = async () => {
@@ -32,9 +45,9 @@ function follow(session, attachment, set) {
     const { hasContent, ...status } = await files.status(attachment);
     if (!hasContent) dropContent();
     else if (!content && isActive) {
-      const blob = await files.read(attachment);
-      if (!blob) return enqueue();
-      content = { blob, url: await safeUrl(blob) };
+      const parts = await files.read(attachment);
+      if (!parts) return enqueue();
+      content = await contentOf(parts, attachment.type);
     }
     if (isActive && database === session.database) set({ ...status, ...content });
   };
@@ -80,30 +93,43 @@ export class LiveFile extends Live {
    * Waits until the device has the file, also through a time without a network. Rejects if its
    * download has the state `failed`.
    * @param {{ signal?: AbortSignal }} [options]
-   * @returns {Promise<Blob>}
    */
-  async blob({ signal } = {}) {
-    signal?.throwIfAborted();
+  async blob(options) {
+    const { blob } = await this.#content(options);
+    if (!blob) throw new TypeError("a Blob of React Native takes no bytes: use bytes() or url()");
+    return blob;
+  }
+
+  /** Like `blob`. @param {{ signal?: AbortSignal }} [options] @returns {Promise<Uint8Array>} */
+  async bytes(options) {
+    const { blob, bytes = new Uint8Array() } = await this.#content(options);
+    return blob ? new Uint8Array(await blob.arrayBuffer()) : bytes;
+  }
+
+  /**
+   * Like `blob`, but it returns a URL. In a browser, free it with `URL.revokeObjectURL`.
+   * @param {{ signal?: AbortSignal }} [options]
+   */
+  async url(options) {
+    const { blob, url } = await this.#content(options);
+    return blob ? safeUrl(blob) : url;
+  }
+
+  /** @param {{ signal?: AbortSignal }} [options] @returns {Promise<Content>} */
+  async #content({ signal } = {}) {
+    throwIfAborted(signal);
     let unsubscribe = () => {};
     let onAbort = () => {};
     return new Promise((resolve, reject) => {
-      onAbort = () => reject(signal?.reason);
+      onAbort = () => reject(signal && abortReason(signal));
       signal?.addEventListener("abort", onAbort);
-      unsubscribe = this.subscribe(({ state, blob, error }) => {
-        if (blob) resolve(blob);
+      unsubscribe = this.subscribe(({ state, url, blob, bytes, error }) => {
+        if (url) resolve({ url, blob, bytes });
         else if (state === "failed") reject(error);
       });
     }).finally(() => {
       signal?.removeEventListener("abort", onAbort);
       unsubscribe();
     });
-  }
-
-  /**
-   * Like `blob`, but it returns a URL. Free it with `URL.revokeObjectURL`.
-   * @param {{ signal?: AbortSignal }} [options]
-   */
-  async url(options) {
-    return safeUrl(await this.blob(options));
   }
 }

@@ -92,7 +92,7 @@ fn apply(
         protected: None,
     });
     let version = edit.version_after(&merged(entity, &cells), &[dot].into(), vector, &outcome);
-    (cells, outcome, version)
+    (cells.into_cells(), outcome, version)
 }
 
 /// A replica that has one map twice.

@@ -17,7 +17,7 @@ use crate::{
         apply_queue::Purpose,
         cluster_state::ClusterState,
         peers::{peer::PullReason, violation::Violation},
-        scopes::uploads,
+        scopes::{lost_writes::Fetched, uploads},
         shards::horizon,
         step::Step,
         transfer::{pull::Pull, pull_messages, rejoins::Rejoins, resets, scope},
@@ -84,7 +84,20 @@ impl Pulls {
             .peers
             .record_vector(step, sender, partition, vector.clone());
         if link.filter(partition).is_some() && PartitionSet::USER.contains(partition) {
-            pull.is_unclean |= !uploads::admit_page(step, cluster, (sender, partition), &mut page);
+            let earlier = pull.fetched.take();
+            if (earlier.as_ref())
+                .is_some_and(|earlier| !page.vector.includes(earlier.vector.vector()))
+            {
+                // The leaf has reset the partition since, so it may be clean now.
+                if let Some(peer) = cluster.peers.up(sender) {
+                    peer.lost_writes.set_fetched(partition, None);
+                }
+                self.give_up(cluster, id);
+                return Ok(PullOutcome::Handled);
+            }
+            let is_clean = uploads::admit_page(step, cluster, (sender, partition), &mut page)
+                && earlier.is_none_or(|earlier| earlier.is_clean);
+            pull.fetched = Some(Fetched { vector, is_clean });
             vector = HashedVector::new(page.vector.clone());
         }
         let was_in_records = pull.reads_records();
@@ -176,7 +189,7 @@ impl Pulls {
     /// Interrupts a pull of a leaf that has reached the idempotency records, if other partitions
     /// wait. Their data must not wait behind these records.
     fn postpone_records(&mut self, cluster: &mut ClusterState, id: u64) {
-        if cluster.config.metered
+        if cluster.config.is_leaf
             && let Some(pull) = self.in_flight.get(&id)
             && let Some(peer) = cluster.peers.up(pull.peer)
             && !peer.pending.is_empty()

@@ -151,6 +151,9 @@ impl Pulls {
         let mut pull = Pull::new(id, replica, partition, holds_nothing, &ours, step.now);
         pull.follows_notice = reason == PullReason::Notice;
         pull.is_from_leaf = peer.is_leaf;
+        if let Some(earlier) = peer.lost_writes.fetched(partition) {
+            pull.continue_after(earlier);
+        }
         // A pull that begins because the peer's partition is open does not report ours as open.
         // Otherwise two nodes with cells that nobody can claim would pull from each other for
         // ever.

@@ -53,6 +53,13 @@ pub(super) fn encode_new(value: &[u8], uniqueness: Uniqueness) -> Option<Vec<u8>
     join(value, &provenance)
 }
 
+/// Returns the writes that last changed the parts of `cell`; none if it has no entry.
+pub(crate) fn part_writes(attribute: &str, cell: &Cell) -> Vec<Dot> {
+    let revision = Revision::from_cell(attribute, cell);
+    let writes = revision.iter().flat_map(|found| &found.provenance.writes);
+    writes.map(|write| write.dot).collect()
+}
+
 /// The content of one cell, or of several merged ones.
 #[derive(Clone, Debug)]
 pub(super) struct Revision {

@@ -457,6 +457,7 @@ fn most_former_voters_begin_anew_without_a_silent_member_unless_they_have_lost_t
 }
 
 #[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn two_commands_never_leave_two_working_ensembles() {
     for first in [&[0][..], &[0, 1, 2]] {
         for second in [&[0][..], &[2], &[0, 1, 2]] {

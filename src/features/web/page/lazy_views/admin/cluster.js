@@ -1,55 +1,44 @@
 // The cluster: whether all nodes have the same data, and what is wrong if not. It follows changes by itself.
-import { Grapevine } from "../../../../../../clients/javascript/src/grapevine.js";
-import { grapevine, mayManage } from "../../data.js";
+import { grapevine } from "../../data.js";
 import { t } from "../../texts/views.js";
-import { formatAgo, formatDuration, formatNumber, formatSize } from "../../texts.js";
+import { formatDuration } from "../../texts.js";
 import { Ago, ask, Failure, html, useAction, useData } from "../../ui.js";
 import { useRef, useState } from "../../vendor/hooks.js";
-import { Invitations, invitationObstacle, texts, useLockOut } from "./invitations.js";
+import { HubGraph } from "./hub_graph.js";
+import { Invitations, invitationObstacle, useLockOut } from "./invitations.js";
 import { Layout } from "./layout.js";
+import { Hubs, Leaves } from "./members.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").ClusterStatus} ClusterStatus */
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Member} Member */
 
 const REFRESH_MS = 2_000;
-/** How many members, and how many lines of each list, are shown until a person asks for all. */
-const MAX_MEMBERS = 6;
+/** How many lines of each list are shown until a person asks for all. */
 const MAX_LINES = 3;
-/** Only then, other nodes respond to this page. */
-const IS_LOCAL = /^(localhost$|127\.|\[::1\])/.test(location.hostname);
 
 export default function ClusterView() {
   const { data, error, reload } = useData(() => grapevine.cluster.status(), [], { everyMs: REFRESH_MS });
   const { run, error: failure } = useAction();
-  const [showsAll, setShowsAll] = useState(false);
   const { lockOut, lastLockOut } = useLockOut(reload);
   if (!data) return html`<div class="page"><${Failure} error=${error} /></div>`;
   const { node, members, sharding } = data;
   const away = members.filter(({ alive }) => !alive).length;
   const late = members.filter(({ behind_ms, stalled }) => behind_ms || stalled).length;
-  const leaves = members.filter(({ leaf }) => leaf).length;
-  const isLarge = members.length > MAX_MEMBERS;
-  const visible = isLarge ? [...members].sort(byUrgency).slice(0, showsAll ? undefined : MAX_MEMBERS) : members;
+  const hubs = members.filter(({ leaf }) => !leaf);
+  const leaves = members.filter(({ leaf }) => leaf);
   const inTransit = members.some(({ agrees }) => !agrees) && t.cluster.inTransit;
   const trouble = (away && t.cluster.away(away)) || (sharding && shardingTrouble(sharding)) || (late && t.cluster.late(late));
   const state = trouble || inTransit || (sharding ? t.layout.agree : t.cluster.agree(members.length));
-  const dataLabel = sharding ? t.layout.shared : t.cluster.data;
-  const remove = async (/** @type {Member} */ member) => {
-    const question = t.cluster.confirmRemove(member.name);
-    const help = sharding ? t.layout.confirmRemoveHelp : t.cluster.confirmRemoveHelp;
-    if (await ask(question, { help, yes: t.cluster.remove })) await grapevine.cluster.remove(member.replica).then(reload);
+  const forget = async (/** @type {Member} */ member) => {
+    const question = t.cluster.confirmForget(member.name);
+    const help = sharding ? t.layout.confirmForgetHelp : t.cluster.confirmForgetHelp;
+    if (await ask(question, { help, yes: t.cluster.forget })) await grapevine.cluster.remove(member.replica).then(reload);
   };
-  const mayLockOut = !invitationObstacle(data);
-  const row = (/** @type {Member} */ member) =>
-    html`<${Row}
-      key=${member.replica}
-      hasLeaves=${leaves > 0}
-      member=${member}
-      dataLabel=${dataLabel}
-      isHere=${member.route === "local"}
-      remove=${() => run(() => remove(member))}
-      lockOut=${mayLockOut && member.leaf ? () => run(() => lockOut(member.name)) : undefined}
-    />`;
+  const table = {
+    dataLabel: sharding ? t.layout.shared : t.cluster.data,
+    forget: (/** @type {Member} */ member) => run(() => forget(member)),
+    lockOut: invitationObstacle(data) ? undefined : (/** @type {Member} */ member) => run(() => lockOut(member.name)),
+  };
   return html`<div class="page">
     <h1>${node.cluster}</h1>
     <p class=${`summary ${trouble ? "waiting" : "online"}`}><span class="dot"></span>${state}</p>
@@ -57,35 +46,10 @@ export default function ClusterView() {
     <${Failure} error=${error ?? failure} />
     <${Problems} status=${data} />
     ${sharding && html`<${Layout} />`}
-    <div class="scroll-x" tabindex="0" role="region" aria-label=${t.cluster.members}>
-      <table class="members">
-        <thead>
-          <tr>
-            <th scope="col">${t.cluster.node}</th>
-            <th scope="col">${t.cluster.state}</th>
-            <th scope="col">${dataLabel}</th>
-            <th scope="col" class="number" title=${t.cluster.lagHelp}>${t.cluster.lag}</th>
-            <th scope="col" class="number" title=${t.cluster.missingHelp}>${t.cluster.missing}</th>
-            <th scope="col" class="number">${t.cluster.traffic}</th>
-            <th scope="col" class="number">${t.cluster.clock}</th>
-            <th scope="col" class="number">${t.cluster.disk}</th>
-            <th scope="col">${t.cluster.heard}</th>
-          </tr>
-        </thead>
-        <tbody>
-          ${visible.map(row)}
-        </tbody>
-      </table>
-    </div>
-    ${
-      isLarge &&
-      html`<p>
-        <button type="button" class="link" aria-expanded=${showsAll} onClick=${() => setShowsAll(!showsAll)}>
-          ${showsAll ? t.cluster.showFewer : t.cluster.showAll(members.length)}
-        </button>
-        ${leaves > 0 && html`<span class="muted"> · ${t.cluster.tiers(members.length - leaves, leaves)}</span>`}
-      </p>`
-    }
+    <h2>${t.cluster.hubs}</h2>
+    <${HubGraph} members=${members} />
+    <${Hubs} members=${hubs} ...${table} />
+    ${leaves.length > 0 && html`<${Leaves} members=${leaves} ...${table} />`}
     <p class="muted">${t.cluster.version} ${node.version} · ${t.cluster.uptime} ${formatDuration(node.uptime_ms)}</p>
     <p><a href=${`${grapevine.nodes[0]}/docs`}>${t.cluster.api}</a></p>
     <${Invitations} status=${data} lockOut=${lockOut} lastLockOut=${lastLockOut} />
@@ -94,23 +58,21 @@ export default function ClusterView() {
   </div>`;
 }
 
-/**
- * Members with a problem come first, and among them the hubs. Many leaves may be switched off, so sick ones come before them.
- * @param {Member} one
- * @param {Member} other
- */
-function byUrgency(one, other) {
-  const isFine = (/** @type {Member} */ { alive, behind_ms, stalled, condition }) =>
-    alive && !behind_ms && !stalled && (condition ?? "healthy") === "healthy";
-  return +isFine(one) - +isFine(other) || +one.leaf - +other.leaf || +other.alive - +one.alive;
-}
-
 /** A list that shows its first lines, and the others on request. @param {{ lines: unknown[] }} properties */
 function ShortList({ lines }) {
+  const [isOpen, setIsOpen] = useState(false);
   const items = lines.map((line) => html`<li>${line}</li>`);
   const hidden = items.length > MAX_LINES + 1 ? items.splice(MAX_LINES) : [];
+  // There can be a line for each leaf, so the closed part has no elements.
+  const onToggle = (/** @type {{ target: HTMLDetailsElement }} */ { target }) => setIsOpen(target.open);
   return html`<ul>${items}</ul>
-    ${hidden.length > 0 && html`<details><summary>${t.cluster.more(hidden.length)}</summary><ul>${hidden}</ul></details>`}`;
+    ${
+      hidden.length > 0 &&
+      html`<details open=${isOpen} onToggle=${onToggle}>
+        <summary>${t.cluster.more(hidden.length)}</summary>
+        ${isOpen && html`<ul>${hidden}</ul>`}
+      </details>`
+    }`;
 }
 
 /** @param {NonNullable<ClusterStatus["sharding"]>} sharding */
@@ -127,71 +89,6 @@ function shardingTrouble({ moving, under_replicated, unreachable }) {
 function diskFault(name, condition) {
   const isSick = condition === "disk_full" || condition === "disk_stalled" || condition === "disk_failed";
   return isSick && t.cluster[condition](name);
-}
-
-/**
- * @param {{ member: Member, dataLabel: string, isHere: boolean, hasLeaves: boolean, remove: () => void,
- *   lockOut?: () => void }} properties
- */
-function Row({ member, dataLabel, isHere, hasLeaves, remove, lockOut }) {
-  const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
-  const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled, behind_ms } = member;
-  const tier = hasLeaves && (member.leaf ? t.cluster.leaf : t.cluster.hub);
-  const badges = [tier, member.ephemeral && t.cluster.ephemeral, isHere && t.cluster.here].filter(Boolean);
-  const { read = [], write = [] } = member.scope ?? {};
-  const scope = [read.length && t.cluster.reads(read.join(", ")), write.length && t.cluster.writes(write.join(", "))].filter(
-    Boolean,
-  );
-  const backlog = behind_ms ? t.cluster.behind(formatDuration(behind_ms)) : t.cluster.syncing;
-  const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
-  const way = route !== "local" && route !== "unreachable" && ways[route];
-  const left = !agrees && !!remaining_ms && t.cluster.left(formatDuration(remaining_ms));
-  const url = isHere ? grapevine.nodes[0] : `${location.protocol}//${http}`;
-  const { data: disk } = useData(async () => (alive && (isHere || IS_LOCAL) ? diskOf(url) : undefined), [url, alive], {
-    isLive: false,
-  });
-  const heard = last_heard_ms === null ? "–" : formatAgo(new Date(Date.now() - last_heard_ms).toISOString());
-  return html`<tr>
-    <th scope="row">
-      ${isHere || !http ? name : html`<a href=${`${url}/#/cluster`} rel="noreferrer">${name}</a>`}${" "}
-      ${badges.map((badge) => html`<span class="badge">${badge}</span>${" "}`)}<br /><span class="muted mono">${http}</span>
-      ${scope.map((line) => html`<br /><span class="muted">${line}</span>`)}
-    </th>
-    <td data-label=${t.cluster.state}>
-      <span class=${`summary ${alive ? "online" : "offline"}`}
-        ><span class="dot"></span>${alive ? t.cluster.alive : t.cluster.silent}</span
-      >
-      ${way && html`<span class="muted">${way}</span>`}
-    </td>
-    <td data-label=${dataLabel}>
-      ${agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? backlog : "–"}
-      ${left && html`<br /><span class="muted">${left}</span>`}
-    </td>
-    <td class="number" data-label=${t.cluster.lag}>${lag === null ? "–" : formatNumber(lag)}</td>
-    <td class="number" data-label=${t.cluster.missing}>${missing === null ? "–" : formatNumber(missing)}</td>
-    <td class="number" data-label=${t.cluster.traffic}>
-      ${isHere ? "–" : html`${t.cluster.received(formatSize(received_bytes))}<br />${t.cluster.sent(formatSize(sent_bytes))}`}
-    </td>
-    <td class="number" data-label=${t.cluster.clock}>
-      ${clock_offset_ms === null ? "–" : `${clock_offset_ms > 0 ? "+" : ""}${formatNumber(clock_offset_ms)} ms`}
-    </td>
-    <td class="number" data-label=${t.cluster.disk}>${disk === undefined ? "–" : formatSize(disk)}</td>
-    <td data-label=${t.cluster.heard}>
-      ${isHere ? t.common.now : heard}
-      ${!alive && mayManage && html`<br /><button type="button" class="link" onClick=${remove}>${t.cluster.remove}</button>`}
-      ${lockOut && html`<br /><button type="button" class="link" onClick=${lockOut}>${texts.lockOut}</button>`}
-    </td>
-  </tr>`;
-}
-
-/** Asks a node how much space its files take. @param {string} url */
-async function diskOf(url) {
-  // A member can announce any address.
-  if (grapevine.token && !grapevine.nodes.includes(url)) return undefined;
-  const node = new Grapevine({ nodes: url, token: grapevine.token, rounds: 1, timeoutMs: 2_000 });
-  const metrics = await /** @type {Response} */ (await node.request("GET", "/metrics")).text();
-  const files = [...metrics.matchAll(/^grapevine_store_file_bytes\{.*\} (\S+)$/gm)];
-  return files.reduce((sum, [, bytes]) => sum + Number(bytes), 0);
 }
 
 /** @param {{ status: ClusterStatus }} properties */

@@ -2,7 +2,7 @@
 import { copy, edit, grapevine, mayWrite, pendingChange, readContact } from "../../data.js";
 import { lazy } from "../../lazy.js";
 import { t } from "../../texts/views.js";
-import { Ago, ask, deleteOpenItem, Empty, Failure, go, html, link, notify, useAction, useData } from "../../ui.js";
+import { Ago, ask, deleteOpenItem, describe, Empty, Failure, go, html, link, notify, useAction, useData } from "../../ui.js";
 import { Pending } from "../pending.js";
 import { ContactConflicts } from "./conflicts.js";
 import { Details, occupation } from "./contact_details.js";
@@ -32,10 +32,15 @@ export default function ContactView({ id, part, back }) {
     if (!(await ask(t.contacts.confirmDelete(contact.name), { help: t.contacts.confirmDeleteHelp, yes: t.common.delete })))
       return;
     location.hash = back;
-    await deleteOpenItem(() => edit({ collection: "contacts", key: id, op: "delete" }, contact));
+    try {
+      await deleteOpenItem(() => edit({ collection: "contacts", key: id, op: "delete" }, contact));
+    } catch (error) {
+      // This view has closed, so it cannot show the error.
+      return notify(describe(error));
+    }
     if ((await pendingChange("contacts", id))?.refusal) return go("contacts", "id", id);
     const undo = () => grapevine.contacts.restore(id).then(() => go("contacts", "id", id));
-    notify(t.contacts.deleted(contact.name), copy?.state.isOnline ? { label: t.common.undo, act: undo } : undefined);
+    notify(t.contacts.deleted(contact.name), copy?.state.isOnline !== false ? { label: t.common.undo, act: undo } : undefined);
   };
   const tab = (/** @type {string} */ name, /** @type {string} */ text) =>
     html`<a href=${link("contacts", "id", id, ...(name ? [name] : []))} aria-current=${part === name ? "page" : undefined}

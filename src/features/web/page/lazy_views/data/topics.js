@@ -1,5 +1,5 @@
 // Topics: read live, and write.
-import { changes, grapevine, mayWrite, userName } from "../../data.js";
+import { changes, grapevine, keepsCopy, mayWrite, userName } from "../../data.js";
 import { t } from "../../texts/views.js";
 import { Ago, ask, deleteOpenItem, Empty, Failure, html, IconButton, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
@@ -112,7 +112,7 @@ function Post({ topic, run, added }) {
     const input = /** @type {HTMLTextAreaElement} */ (field);
     const body = input.value.trim();
     if (!body) return;
-    localStorage.setItem("author", author);
+    if (keepsCopy) localStorage.setItem("author", author);
     run(async () => {
       added([await grapevine.topics.post(topic, { author, body })]);
       input.value = "";

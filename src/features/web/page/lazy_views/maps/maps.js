@@ -7,8 +7,10 @@ import { t } from "../../texts/views.js";
 import { Empty, Failure, go, html, IconButton, link, NewLink, useData } from "../../ui.js";
 import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
 import { CollectionTabs } from "../data/browser.js";
+import { loadStyles } from "../styles.js";
 import { KEY } from "./columns.js";
 import { AllMapConflicts } from "./conflicts.js";
+import { useFolders } from "./folders.js";
 import { parseFilter, useQuery } from "./query.js";
 import { RecordForm } from "./record_form.js";
 import { SchemaEditor } from "./schema_editor.js";
@@ -22,13 +24,7 @@ import { Table } from "./table.js";
 /** No event says that a schema has changed, or that an index is ready. */
 const SCHEMAS_PERIOD_MS = 5_000;
 
-// The first load of the page does not need these styles.
-await new Promise((resolve) => {
-  const href = new URL("../../maps.css", import.meta.url).href;
-  document.head.append(
-    Object.assign(document.createElement("link"), { rel: "stylesheet", href, onload: resolve, onerror: resolve }),
-  );
-});
+await loadStyles("maps.css");
 
 /** @param {{ route: string[] }} properties */
 export default function Maps({ route: [kind = "", id = ""] }) {
@@ -63,7 +59,7 @@ export default function Maps({ route: [kind = "", id = ""] }) {
           ${(mayManage || schemas.length > 0) && html`<a href=${link("maps", "schema", schemas.at(-1)?.prefix ?? query.prefix)} aria-current=${kind === "schema" ? "page" : undefined}>${texts.schema}</a>`}
         </p>
       </div>
-      <${Prefixes} prefix=${query.prefix} schemas=${all} folders=${sample.folders} update=${update} />
+      <${Prefixes} prefix=${query.prefix} schemas=${all} sampled=${sample.folders} update=${update} />
       <${Failure} error=${where ? !isLoading && rows?.error : texts.badFilter} />
       ${cache?.isTruncated && html`<p class="note" role="alert">${texts.truncated}</p>`}
       ${isPartial && html`<p class="note" role="alert">${texts.partial}</p>`}
@@ -117,16 +113,20 @@ function Filter({ filter, isValid, update }) {
 }
 
 /**
- * Offers the prefixes above and below the current one, and those with a schema.
- * @param {{ prefix: string, schemas: StoredSchema[], folders: Set<string>, update: (change: Partial<Query>) => void }} properties
+ * Offers the prefixes above and below the current one, and those with a schema. `sampled` has the folders of the rows
+ * of the table, which follow changes.
+ * @param {{ prefix: string, schemas: StoredSchema[], sampled: Set<string>, update: (change: Partial<Query>) => void }} properties
  */
-function Prefixes({ prefix, schemas, folders, update }) {
+function Prefixes({ prefix, schemas, sampled, update }) {
+  const { folders, more } = useFolders(prefix);
   const parents = [...prefix.matchAll(/\//g)].map(({ index }) => prefix.slice(0, index + 1));
-  const choices = [...new Set(["", ...parents, ...folders, ...schemas.map((schema) => schema.prefix.split("*")[0])])].sort();
-  if (choices.length === 1) return null;
+  const withSchema = schemas.map((schema) => schema.prefix.split("*")[0]);
+  const choices = [...new Set(["", ...parents, ...folders, ...sampled, ...withSchema])].sort();
+  if (choices.length === 1 && !more) return null;
   const choose = (/** @type {string} */ prefix) => update({ prefix, filter: "", order: KEY, descending: false });
   return html`<nav class="prefixes" aria-label=${texts.prefixes}>
     ${choices.map((choice) => html`<button key=${choice} type="button" class="link" aria-current=${choice === prefix} onClick=${() => choose(choice)}>${choice || texts.all}</button>`)}
+    ${more && html`<button key="more" type="button" class="link" onClick=${more}>${texts.morePrefixes}</button>`}
   </nav>`;
 }
 

@@ -54,6 +54,8 @@ export function parseFilter(text, schemas) {
   let length = 0;
   for (const [comparison, name, sign, word] of text.trim().matchAll(COMPARISON)) {
     const field = String(read(name, { type: "string" }));
+    // A dot leads into an object, so a name such as `No.` would silently match nothing.
+    if (field.split(".").includes("")) return undefined;
     const value = read(word, propertyOf(schemas, field.split(".")));
     if (value instanceof Object || where[field]?.[OPERATORS[sign]] !== undefined) return undefined;
     where[field] = { ...where[field], [OPERATORS[sign]]: value };

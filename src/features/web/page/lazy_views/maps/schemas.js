@@ -20,7 +20,8 @@ export function schemasOf(schemas, prefix) {
     const pattern = schema.prefix.split("/");
     const matches = (/** @type {string} */ part, /** @type {number} */ index) =>
       part === "*" || (index === pattern.length - 1 ? segments[index].startsWith(part) : segments[index] === part);
-    return pattern.length <= segments.length && pattern.every(matches);
+    const hasDepth = pattern.at(-1) === "*" ? pattern.length === segments.length : pattern.length <= segments.length;
+    return hasDepth && pattern.every(matches);
   });
 }
 

@@ -1,0 +1,32 @@
+// The field `members` of a map that guards a shared folder.
+//
+// Only a node knows which maps are guards. So a copy recognizes this field by its shape.
+
+import { hasMembers } from "./merge_patch.js";
+
+/** @import { Edit, Fields } from "../types.js" */
+
+export const ROLES = ["read", "write", "none"];
+
+/** True for an object such as `{ "sub:bob": "read" }`. @param {unknown} value @returns {value is Fields} */
+function isMemberList(value) {
+  const entries = hasMembers(value) ? Object.entries(value) : [];
+  const isEntry = (/** @type {[string, unknown]} */ [name, role]) =>
+    name.includes(":") && (role === null || ROLES.includes(String(role)));
+  return entries.length > 0 && entries.every(isEntry);
+}
+
+/** Returns the names of the members, if an edit changes nothing else. @param {Edit} edit */
+export function changedMembers({ collection, patch = {} }) {
+  const isShare = collection === "maps" && Object.keys(patch).length === 1;
+  return isShare && isMemberList(patch.members)
+    ? Object.keys(patch.members).sort().join()
+    : undefined;
+}
+
+/** The deletion of a guard has ended its shares, so they must not return with it. @param {Fields} fields */
+export function withoutMembers(fields) {
+  const { members, ...rest } = fields;
+  const entries = hasMembers(members) ? Object.entries(members) : [];
+  return entries.some(([name, role]) => isMemberList({ [name]: role })) ? rest : fields;
+}

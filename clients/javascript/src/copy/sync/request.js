@@ -1,0 +1,197 @@
+// Chooses the edits of the next request.
+//
+// A node stores a *group* of edits whole or not at all, and judges only its result. A request makes
+// one group of all edits that are *linked*: they have the same record, or are in the same batch.
+// For example, one batch creates card A and moves it on the board, and a second does that for card
+// B. Both change the board, so all four edits are linked.
+
+import { formatJson } from "../../util.js";
+import { editsOf, entityOf, indexRange } from "../database.js";
+import { editIds, requestForm } from "../edits.js";
+import { changeKey, groupBy, isCount, judgesResult, MAX_EDITS } from "../queue.js";
+import { withNewId } from "./join.js";
+
+/** @import { Table } from "../database.js" */
+/** @import { PendingEdit } from "../../types.js" */
+
+/** The states `sent` and `waiting`, which sort after the others. */
+const DUE = { index: "state", from: "sent" };
+const isDue = (/** @type {PendingEdit} */ { state }) => state >= DUE.from;
+/** A request adds up to this many bytes to each edit: `group` and `follows`. */
+const OVERHEAD_BYTES = 100;
+
+const encoder = new TextEncoder();
+
+/** Returns the size of some edits in a request. @param {PendingEdit[]} edits */
+export const requestBytes = (edits) =>
+  encoder.encode(formatJson(edits.map(requestForm))).length + edits.length * OVERHEAD_BYTES;
+
+/** An edit without a `group` is one by itself. @param {PendingEdit[]} edits */
+export const groupsOf = (edits) => [...groupBy(edits, ({ group, id }) => group ?? id).values()];
+
+/**
+ * Returns the edits of the first group, and of as many more as fit.
+ * @param {PendingEdit[][]} groups
+ * @param {number} maxBytes
+ */
+export function fitting(groups, maxBytes, maxCount = MAX_EDITS) {
+  const edits = [];
+  let bytes = 0;
+  for (const group of groups) {
+    bytes += requestBytes(group);
+    if (edits.length && (bytes > maxBytes || edits.length + group.length > maxCount)) break;
+    edits.push(...group);
+  }
+  return edits;
+}
+
+/**
+ * Marks the edits of the next request as sent, and returns them with their groups.
+ *
+ * `rests` has the linked edits that a second try could not take along, by the `seq` of the last
+ * one that it has. If the node refuses that too, they share the refusal.
+ * @param {Record<string, Table>} tables
+ * @param {number} lineBytes The size of a request that suits the line.
+ * @param {number} maxBytes The size that a node accepts.
+ */
+export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
+  /** @type {Map<number, PendingEdit[]>} */
+  const rests = new Map();
+  // A change of the members of a folder passes a backlog, because a revocation cannot wait for it.
+  const shares = (await queue.list({ index: "members" }, MAX_EDITS)).filter(isDue);
+  const due = shares.length ? shares : await readDue(queue, lineBytes);
+  const groups = (await readLinked(queue, due)).map((linked) => {
+    const group = firstGroup(linked, lineBytes, maxBytes);
+    if (linked[0].refusal) rests.set(group[group.length - 1].seq, linked.slice(group.length));
+    return group;
+  });
+  // After one refused edit of a record, a node can refuse the others in the same request too.
+  const share = groups.find((group) => group.every(({ members }) => members));
+  const count = (share ?? fitting(groups, lineBytes)).length;
+  const newId = await editIds(meta);
+  /** @type {PendingEdit[]} */
+  const edits = [];
+  for (const group of share ? [share] : groups) {
+    if (edits.length === count) break;
+    const sent = withNewTime(group, newId).map((edit) => {
+      const mayHaveArrived = edit.mayHaveArrived || edit.state === "sent";
+      queue.put({ ...edit, state: "sent", mayHaveArrived });
+      return { ...edit, mayHaveArrived };
+    });
+    // In the queue, `group` names a batch. In the request, it names all these edits.
+    const groupId = sent.length > 1 ? sent[0].id : undefined;
+    edits.push(...sent.map((edit) => ({ ...edit, group: groupId })));
+  }
+  return { edits, rests };
+}
+
+/**
+ * Returns the first of some linked edits, as many as go into one request.
+ * @param {PendingEdit[]} linked
+ * @param {number} lineBytes
+ * @param {number} maxBytes
+ */
+function firstGroup(linked, lineBytes, maxBytes) {
+  const parts = splitBetweenBatches(linked);
+  const { refusal } = linked[0];
+  // A schema has refused the first edits, and the later ones may correct them. So this try takes as
+  // many as a node accepts.
+  if (refusal) return fitting(parts, judgesResult(refusal) ? maxBytes : lineBytes);
+  // A node may have the edits that got no response. They go alone, so that they do not share the
+  // refusal of a later one.
+  const sentCount = parts.findIndex(([{ state }]) => state !== "sent");
+  return fitting(sentCount > 0 ? parts.slice(0, sentCount) : parts, lineBytes);
+}
+
+/** Splits linked edits wherever no batch has edits on both sides. @param {PendingEdit[]} linked */
+function splitBetweenBatches(linked) {
+  const lastSeqs = new Map(linked.map(({ group, seq }) => [group, seq]));
+  /** @type {PendingEdit[][]} */
+  const parts = [];
+  let end = 0;
+  for (const edit of linked) {
+    if (edit.seq > end) parts.push([]);
+    parts[parts.length - 1].push(edit);
+    if (edit.group) end = Math.max(end, Number(lastSeqs.get(edit.group)));
+  }
+  return parts;
+}
+
+/**
+ * A change that was refused for its time is due only if the person wants it now. But a count that
+ * may have arrived keeps its time, because the nodes may have forgotten its id.
+ * @param {PendingEdit[]} edits
+ * @param {() => string} newId
+ * @returns {PendingEdit[]}
+ */
+function withNewTime(edits, newId) {
+  const isOld = edits.some(
+    ({ refusal }) => refusal?.kind === "too_old" || refusal?.kind === "lost",
+  );
+  if (!isOld || edits.some(({ state }) => state === "sent")) return edits;
+  const at = new Date().toISOString();
+  return edits.map(({ not_after, ...edit }) =>
+    isCount(edit) && edit.mayHaveArrived ? edit : { ...withNewId(edit, newId), at },
+  );
+}
+
+/**
+ * Reads enough due edits for a request. The reads begin small, because edits can be large.
+ * @param {Table} queue
+ * @param {number} maxBytes
+ * @returns {Promise<PendingEdit[]>}
+ */
+export async function readDue(queue, maxBytes) {
+  for (let limit = 2; ; limit = Math.min(limit * 8, MAX_EDITS)) {
+    const edits = await queue.list(DUE, limit);
+    if (edits.length < limit || limit === MAX_EDITS || requestBytes(edits) > maxBytes) return edits;
+  }
+}
+
+/**
+ * Returns the `due` edits together with all that are linked to them, as `splitLinked` does.
+ * @param {Table} queue
+ * @param {PendingEdit[]} due
+ */
+async function readLinked(queue, due) {
+  const all = new Map(due.map((edit) => [edit.seq, edit]));
+  const isWholeQueue = (await queue.keys({}, all.size + 1)).length === all.size;
+  // A breadth-first search: each record and each batch is read once.
+  const visited = new Set();
+  const isNew = (/** @type {string} */ link) => !visited.has(link) && visited.add(link);
+  for (let found = isWholeQueue ? [] : due; found.length; ) {
+    const reads = found.flatMap((edit) => [
+      !isCount(edit) && isNew(`${edit.collection} ${edit.key}`) ? editsOf(queue, edit) : [],
+      edit.group && isNew(edit.group) ? queue.list(indexRange("group", edit.group)) : [],
+    ]);
+    found = (await Promise.all(reads)).flat();
+    for (const edit of found) all.set(edit.seq, edit);
+  }
+  // The search has read all members of a set, but they are not linked with each other.
+  const dueSeqs = new Set(due.map(({ seq }) => seq));
+  const sorted = [...all.values()].sort((one, other) => one.seq - other.seq);
+  return splitLinked(sorted).filter((linked) => linked.some(({ seq }) => dueSeqs.has(seq)));
+}
+
+/** Returns lists of linked edits, found by a union-find over records and batches. @param {PendingEdit[]} edits */
+export function splitLinked(edits) {
+  /** @type {Map<string, string>} */
+  const parents = new Map();
+  const rootOf = (/** @type {string} */ link) => {
+    let root = link;
+    for (let parent = parents.get(root); parent; parent = parents.get(root)) root = parent;
+    if (root !== link) parents.set(link, root);
+    return root;
+  };
+  // A share waits for the creation of its guard, and for nothing else.
+  const creates = (/** @type {PendingEdit} */ { collection, isNew, creates }) =>
+    collection === "maps" && (isNew || creates?.some((path) => path.length === 0));
+  const created = new Set(edits.filter(creates).map(entityOf));
+  const recordOf = (/** @type {PendingEdit} */ edit) =>
+    created.has(entityOf(edit)) ? entityOf(edit) : changeKey(edit);
+  for (const edit of edits) {
+    const [record, batch] = [recordOf(edit), edit.group ?? recordOf(edit)].map(rootOf);
+    if (record !== batch) parents.set(batch, record);
+  }
+  return [...groupBy(edits, (edit) => rootOf(recordOf(edit))).values()];
+}

@@ -1,0 +1,365 @@
+// A share gives one folder on every route, and nothing else (invariant 45).
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { Grapevine, uuid } from "../src/client.js";
+import { Cluster, program, until } from "./cluster.js";
+import { signJwt, trustLogin } from "./login.js";
+import { startSharing, User } from "./sharing.js";
+import { temporaryPath } from "./sqlite.js";
+
+/** @import { TestContext } from "node:test" */
+
+const FILE = "~files/01900000-0000-7000-8000-000000000000";
+const query = (/** @type {Record<string, string>} */ parameters) => `?${new URLSearchParams(parameters)}`;
+/** @param {string} key */
+const edit = (key, patch = {}) => ({ id: uuid(), at: Date.now(), collection: "maps", key, op: "patch", patch });
+
+/** Each way to read `key`, as a path. @param {string} key */
+function readsOf(key) {
+  const name = encodeURIComponent(key);
+  const lists = ["maps", "kv", "counters", "sets", "conflicts", "changes"].flatMap((list) =>
+    [key, key.slice(0, -1)].map((prefix) => `/v1/${list}${query({ prefix })}`),
+  );
+  return [
+    ...[`maps/${name}`, `maps/${key}`, `maps/${name}/conflicts`, `kv/${key}`, `counters/${name}`].map((path) => `/v1/${path}`),
+    ...[`counters/${name}/tallies`, `sets/${name}`, `sets/${name}/members`].map((path) => `/v1/${path}`),
+    ...lists,
+    `/v1/maps${query({ prefix: key, where: '{"text":{"ne":0}}' })}`,
+    `/v1/changes${query({ prefix: key, shares: "true" })}`,
+  ];
+}
+
+/** Each way to change `key`. @param {string} key @returns {[string, string, unknown?][]} */
+function writesOf(key) {
+  const name = encodeURIComponent(key);
+  return [
+    ["PATCH", `/v1/maps/${name}`, { text: "written" }],
+    ["PUT", `/v1/maps/${key}`, { text: "written" }],
+    ["PUT", `/v1/kv/${key}`, "written"],
+    ["POST", `/v1/counters/${name}/increment`, { by: 1 }],
+    ["PUT", `/v1/counters/${name}/tallies/a`, { value: 1 }],
+    ["PATCH", `/v1/sets/${name}`, { add: ["written"] }],
+    ["POST", "/v1/batch", { writes: [{ collection: "maps", key, op: "patch", patch: { text: "batch" } }] }],
+    ["POST", "/v1/merge", { now: Date.now(), edits: [edit(key, { merged: true })] }],
+    ...["maps", "kv", "counters", "sets"].map((all) => /** @type {[string, string]} */ (["DELETE", `/v1/${all}/${name}`])),
+  ];
+}
+
+/** Changes that a member cannot simply repeat, so the tests only see them refused. @param {string} key @returns {[string, string, unknown?][]} */
+function rareWritesOf(key) {
+  const name = encodeURIComponent(key);
+  return [
+    ["POST", `/v1/counters/${name}/reset`],
+    ["POST", `/v1/counters/${name}/purge`],
+    ["PUT", `/v1/sets/${name}`, { members: ["written"] }],
+    ["POST", `/v1/maps/${name}/conflicts/x/choose`],
+    ["POST", `/v1/maps/${name}/conflicts/x/dismiss`],
+  ];
+}
+
+/** @param {{ status: number, text: string }} response */
+const isRefused = ({ status, text }) => status === 403 || /"status":(403|"rejected")/.test(text);
+
+for (const layout of [[], ["--replication-factor=2"]])
+  describe(layout.length ? "with a layout" : "without a layout", () => {
+    /** @type {Awaited<ReturnType<typeof startSharing>>} */
+    let site;
+    before(async () => {
+      site = await startSharing("--remember-deletions-mib=1", ...layout);
+    });
+    after(() => site.cluster.close());
+
+    /** Ann's board 7 has a writer and a reader. All her keys outside it have a secret. @param {TestContext} t */
+    async function boards(t) {
+      const [ann, writer, reader, stranger] = [{}, {}, { teams: ["blue", "red"] }, {}].map(
+        (claims) => new User(t, site.cluster, claims),
+      );
+      const board = ann.board();
+      const guard = board.slice(0, -1);
+      const outside = [guard, `${ann.board("70")}SECRET`, `${ann.board("8")}SECRET`, `users/${ann.name}/SECRET`];
+      const admin = site.admin();
+      for (const key of [...outside, `${board}1`]) {
+        const text = key === `${board}1` ? "shared" : "SECRET";
+        await Promise.all([admin.maps.put(key, { text }), admin.kv.put(key, text), admin.counters.increment(key, 4711)]);
+        await admin.request("PATCH", `/v1/sets/${encodeURIComponent(key)}`, { json: { add: [text] } });
+      }
+      const members = { [writer.member]: "write", "teams:red": "read", [reader.member]: "none" };
+      await admin.maps.patch(guard, { members });
+      await site.cluster.heal();
+      const dump = async () => {
+        /** @type {import("../src/api.js").ChangesPage} */
+        const { items } = await admin.request("GET", "/v1/changes", { query: { prefix: `users/${ann.name}/`, limit: 1000 } });
+        return items.map((item) => JSON.stringify(item)).sort();
+      };
+      return { ann, writer, reader, stranger, board, guard, outside, dump };
+    }
+
+    test("members use each route in the folder, with their role", async (t) => {
+      const { writer, reader, board } = await boards(t);
+      for (const path of readsOf(`${board}1`)) {
+        const { status, text } = await reader.request("GET", path);
+        assert.equal(status, 200, `${path}: ${text}`);
+        // A client that does not ask for shares gets changes as before.
+        if (path.startsWith("/v1/changes")) assert.equal(text.includes("shared"), path.includes("shares=true"), path);
+        else if (/^.v1.(maps|kv)(?!.*conflicts)/.test(path)) assert.match(text, /shared|7\/1"/, path);
+      }
+      for (const request of rareWritesOf(`${board}1`)) assert(isRefused(await reader.request(...request)), String(request));
+      for (const request of writesOf(`${board}1`)) {
+        assert(isRefused(await reader.request(...request)), String(request));
+        const response = await writer.request(...request);
+        assert(response.status < 300 && !isRefused(response), `${request}: ${response.text}`);
+      }
+    });
+
+    test("a member and a stranger change and learn nothing outside the folder", async (t) => {
+      const { ann, writer, stranger, board, guard, outside, dump } = await boards(t);
+      const before = await dump();
+      for (const user of [writer, stranger]) {
+        const keys = user === writer ? outside : [...outside, `${board}1`];
+        const tricks = [`${board}../8/SECRET`, `${board}\u0000`, `users/${ann.name}/`, `users/${ann.name}/boards/`, ""];
+        const paths = [...keys, ...tricks].flatMap(readsOf);
+        for (const key of keys)
+          paths.push(
+            `/v1/changes${query({ prefix: board, key, shares: "true" })}`,
+            `/v1/files/${board}1/${FILE}${query({ record: key })}`,
+            `/v1/files/${key}/${FILE}${query({ record: `${board}1` })}`,
+          );
+        for (const path of paths) {
+          const { text } = await user.request("GET", path);
+          const secrets = user === writer ? /"SECRET"|^SECRET|"key":"[^".]*SECRET|teams:red/ : /SECRET"|^SECRET|shared"|4711[,}]/;
+          assert.doesNotMatch(text.replace(/"(detail|instance)":"(\\.|[^"])*"/g, ""), secrets, path);
+        }
+        for (const request of [...keys.flatMap(writesOf), ...keys.flatMap(rareWritesOf)])
+          assert(isRefused(await user.request(...request)), String(request));
+        const edits = [`${board}1`, guard].map((key) => ({ ...edit(key, { members: { [user.member]: "write" } }), group: "1" }));
+        assert(isRefused(await user.request("POST", "/v1/merge", { now: Date.now(), edits })));
+      }
+      assert.deepEqual(await dump(), before);
+    });
+
+    test("a missing guard and a refusal look the same, and neither is an empty page", async (t) => {
+      const { ann, stranger } = await boards(t);
+      const responses = [];
+      for (const prefix of [ann.board("7"), ann.board("9")]) {
+        const { token, ...page } = (await stranger.request("GET", `/v1/changes${query({ prefix, shares: "true" })}`)).json();
+        assert.deepEqual([page, token.length > 0], [{ items: [], next: null, access: "denied" }, true]);
+        const { status, detail } = (await stranger.request("GET", `/v1/maps/${prefix}1`)).json();
+        responses.push([status, detail]);
+      }
+      assert.deepEqual(responses[0], responses[1]);
+    });
+
+    test("a denial ends only its filter, and a stream never has the guard", async (t) => {
+      const { ann, writer, board, guard } = await boards(t);
+      const admin = site.admin();
+      const own = `users/${writer.name}/`;
+      /** @type {string[]} */
+      const events = [];
+      let connections = 0;
+      const filters = [{ prefix: board, shares: true }, { prefix: ann.board("8"), shares: true }, { prefix: "users/" }];
+      for (const filter of filters) {
+        const onState = (/** @type {boolean} */ isConnected) => (connections += Number(isConnected));
+        const subscription = writer.client.watch(filter, ({ key, access }) => events.push(access ? `${key} ${access}` : key), {
+          onState,
+        });
+        t.after(() => subscription.close());
+      }
+      await until(() => connections === 3, "the stream is open");
+      const untilEvent = (/** @type {string} */ event) => until(() => events.includes(event), `${event} is in ${events}`);
+      await admin.maps.patch(guard, { text: "SECRET again" });
+      await admin.maps.put(`${ann.board("8")}1`, { text: "SECRET" });
+      await admin.maps.put(`${board}2`, { text: "shared" });
+      await untilEvent(`${board}2`);
+      await admin.maps.patch(guard, { members: { [writer.member]: "none" } });
+      await untilEvent(`${board} denied`);
+      await admin.maps.put(`${board}3`, { text: "SECRET" });
+      await site.cluster.heal();
+      await admin.maps.put(`${own}1`, { text: "own" });
+      await untilEvent(`${own}1`);
+      assert.deepEqual(new Set(events), new Set([`${ann.board("8")} denied`, `${board}2`, `${board} denied`, `${own}1`]));
+    });
+
+    test("a stream ends its filter when the guard expires", async (t) => {
+      const { writer, board, guard } = await boards(t);
+      const admin = site.admin();
+      /** @type {string[]} */
+      const events = [];
+      const onState = () => events.push("connected");
+      const subscription = writer.client.watch({ prefix: board, shares: true }, ({ key, access }) => events.push(access ?? key), {
+        onState,
+      });
+      t.after(() => subscription.close());
+      await until(() => events.length, "the stream is open");
+      await admin.request("PATCH", `/v1/maps/${guard}`, { query: { ttl: "1s" }, json: {} });
+      await until(async () => (await writer.request("GET", `/v1/maps/${board}1`)).status === 403, "the guard expires");
+      await admin.maps.put(`${board}2`, { text: "SECRET" });
+      await until(() => events.length > 1, "an event comes");
+      assert.deepEqual(events, ["connected", "denied"]);
+    });
+
+    test("an owner who is over the quota can lower each role, and gains no space by that", async (t) => {
+      const { ann, writer, guard } = await boards(t);
+      const long = `sub:${"x".repeat(255)}`;
+      await site.admin().maps.patch(guard, { members: { [long]: "read" } });
+      await site.admin().request("PUT", "/v1/admin/users/quota", { json: { prefix: `users/${ann.name}/`, bytes: 1 } });
+      await site.cluster.heal();
+      const statuses = [];
+      for (const patch of [
+        { members: { [long]: "none" } },
+        { members: { [writer.member]: "read" }, text: "x".repeat(1_000) },
+        { members: { [writer.member]: "read" } },
+        { members: { [writer.member]: "write" }, text: null },
+      ]) {
+        const [{ version }] = (await ann.client.maps.list({ prefix: guard })).items;
+        const edits = [{ ...edit(guard, patch), version }];
+        statuses.push((await ann.request("POST", "/v1/merge", { now: Date.now(), edits })).json().results[0].status);
+        await site.cluster.heal();
+      }
+      assert.deepEqual(statuses, ["applied", "over_quota", "applied", "over_quota"]);
+    });
+
+    test("only a verified address counts, and only its ASCII letters are lowered", async (t) => {
+      const { board, guard } = await boards(t);
+      await site.admin().maps.patch(guard, { members: { "email:kim@example.org": "read", "name:kim": "read" } });
+      await site.cluster.heal();
+      const statuses = [];
+      for (const claims of [
+        { email: "KIM@example.org", email_verified: true },
+        { email: "kim@example.org" },
+        { email: "kim@example.org", email_verified: "true" },
+        { email: "\u212Aim@example.org", email_verified: true },
+        { name: "kim" },
+      ])
+        statuses.push((await new User(t, site.cluster, claims).request("GET", `/v1/maps/${board}1`)).status);
+      assert.deepEqual(statuses, [200, 403, 403, 403, 403]);
+    });
+
+    test("a schema that ends in * applies to one level, and a member is a user for it", async (t) => {
+      const { ann, writer, board, guard } = await boards(t);
+      const { schemas, maps } = site.admin();
+      await schemas.put(`users/${ann.name}/boards/*`, { required: ["members"] });
+      await schemas.put(`users/${ann.name}/boards/*/`, { required: ["text"], properties: { by: { "x-stamp": "creator" } } });
+      await assert.rejects(schemas.put("users/*", { "x-indexes": ["title"] }), /cannot have x-indexes/);
+      await site.cluster.heal();
+      assert.equal((await ann.request("PUT", `/v1/maps/${guard}1`, { text: "no members" })).status, 422);
+      assert.equal((await writer.request("PUT", `/v1/maps/${board}2`, { title: "no text" })).status, 422);
+      assert.equal((await writer.request("PUT", `/v1/maps/${board}2`, { text: "card" })).status, 201);
+      await site.cluster.heal();
+      assert.equal((await maps.get(`${board}2`))?.by, writer.name);
+    });
+
+    for (const deletes of [false, true])
+      test(`a member who ${deletes ? "creates and deletes cards" : "fills the folder"} leaves room for the owner`, async (t) => {
+        const { ann, writer, board, guard } = await boards(t);
+        await site.admin().request("PUT", "/v1/admin/users/quota", { json: { prefix: `users/${ann.name}/`, bytes: 60_000 } });
+        await site.cluster.heal();
+        // With a layout, each replica counts what it stores. The hash tag keeps all on the same ones.
+        const keyOf = (/** @type {number} */ index) => `${board}{a}${String(index).padStart(deletes ? 500 : 1, "0")}`;
+        let refusal = "";
+        for (let start = 0; !refusal; start += 20) {
+          assert(start < 200_000, "the member is refused");
+          const writes = Array.from({ length: 20 }, (_, index) => ({ collection: "maps", key: keyOf(start + index) })).flatMap(
+            (id) => [{ ...id, op: "put", fields: { text: "x".repeat(500) } }, ...(deletes ? [{ ...id, op: "delete" }] : [])],
+          );
+          refusal = /exceeds.*?bytes/.exec((await writer.request("POST", "/v1/batch", { writes })).text)?.[0] ?? "";
+        }
+        assert.match(refusal, new RegExp(`users/${ann.name}/.* for the members`));
+        const own = `/v1/maps/${encodeURIComponent(`users/${ann.name}/{a}`)}`;
+        assert.equal((await ann.request("PUT", own, { text: "x".repeat(20_000) })).status, 201);
+        assert.equal((await ann.request("DELETE", own)).status, 204);
+        assert.equal((await ann.request("PATCH", `/v1/maps/${guard}`, { members: { [writer.member]: "none" } })).status, 200);
+      });
+
+    test("a guard whose replicas are away gives 503, and no denial", { skip: !layout.length }, async (t) => {
+      const [ann, bob] = [new User(t, site.cluster), new User(t, site.cluster)];
+      const admin = site.admin();
+      const isHere = async (/** @type {string} */ key) =>
+        JSON.stringify(await admin.request("GET", "/v1/cluster/locate", { query: { key } })).includes("node-1");
+      let [board, card] = ["", ""];
+      while (!board || (await isHere(board.slice(0, -1)))) board = ann.board(uuid());
+      while (!card || !(await isHere(card))) card = board + uuid();
+      await admin.maps.put(board.slice(0, -1), { members: { [bob.member]: "write" } });
+      await site.cluster.cut("node-1");
+      t.after(() => site.cluster.heal());
+      for (const path of [`/v1/maps/${card}`, `/v1/changes${query({ prefix: board, shares: "true" })}`])
+        assert.equal((await bob.request("GET", path)).status, 503, path);
+    });
+  });
+
+/** Starts one node that has the guard of Ann's board 7. @param {TestContext} t @param {Record<string, any>} guard */
+async function startWithGuard(t, guard) {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.close());
+  const [node] = cluster.nodes;
+  const admin = new Grapevine({ nodes: node.url });
+  admin.token = (await admin.tokens.createFirst()).token;
+  await admin.maps.put("users/ann/boards/7", guard);
+  return { cluster, node, admin };
+}
+
+test("a leaf whose scope lacks the guard responds with 503, and no denial", async (t) => {
+  const { cluster, admin } = await startWithGuard(t, { members: { "sub:bob": "read" } });
+  const { invitation } = await admin.cluster.invite({ kind: "leaf", read: ["users/ann/boards/7/"], write: ["shops/{name}/"] });
+  const leaf = await cluster.join("oslo", invitation);
+  await until(async () => (await admin.cluster.converged({ wait: 5 })).converged, "the nodes agree", 60);
+  await leaf.kill();
+  await leaf.start([...(await trustLogin(temporaryPath())), "--jwt-write=users/{sub}/", "--jwt-share=users/*/boards/*/"]);
+  const bob = new Grapevine({ nodes: leaf.url, token: signJwt("bob"), rounds: 1 });
+  for (const path of ["/v1/maps", "/v1/changes", "/v1/watch"]) {
+    const query = { prefix: "users/ann/boards/7/", shares: path !== "/v1/maps" || undefined };
+    await assert.rejects(bob.open("GET", path, { query }), { status: 503 });
+  }
+});
+
+test("a damaged guard gives 503, and no denial", async (t) => {
+  const { cluster, node } = await startWithGuard(t, { members: { "sub:bob": "read" }, title: "to be damaged" });
+  await node.kill("SIGTERM");
+  const path = join(cluster.directory, node.name, "data.redb");
+  await writeFile(path, (await readFile(path, "latin1")).replaceAll("to be damaged", "is now broken"), "latin1");
+  await node.start([...(await trustLogin(temporaryPath())), "--jwt-write=users/{sub}/", "--jwt-share=users/*/boards/*/"]);
+  for (const path of ["/v1/maps", "/v1/changes", "/v1/watch"])
+    for (const extra of [undefined, { "Grapevine-Skip-Damaged": "true" }]) {
+      const url = node.url + path + query({ prefix: "users/ann/boards/7/", ...(path !== "/v1/maps" && { shares: "true" }) });
+      const response = await fetch(url, { headers: { Authorization: `Bearer ${signJwt("bob")}`, ...extra } });
+      assert.match(await response.text(), /problem-type:grapevine:damaged/);
+      assert.equal(response.status, 503, path);
+    }
+});
+
+test("a user who may write no key stores no idempotency key", async (t) => {
+  const { node, admin } = await startWithGuard(t, { members: { "sub:bob": "write", "sub:eve": "read" } });
+  await node.kill("SIGTERM");
+  // Nobody has the claim `home`, so only the folder gives rights.
+  await node.start([...(await trustLogin(temporaryPath())), "--jwt-write=users/{home}/", "--jwt-share=users/*/boards/*/"]);
+  const statuses = [];
+  for (const name of ["bob", "eve", "stranger"]) {
+    const response = await fetch(`${node.url}/v1/batch`, {
+      method: "POST",
+      headers: { Authorization: `Bearer ${signJwt(name)}`, "Content-Type": "application/json", "Idempotency-Key": "1" },
+      body: JSON.stringify({ writes: [{ collection: "counters", op: "increment", key: "users/ann/boards/7/1" }] }),
+    });
+    statuses.push(response.status);
+  }
+  // A batch that has reserved its key gets 200, also if all its writes are refused.
+  assert.deepEqual(statuses, [200, 403, 403]);
+  assert.equal((await admin.counters.get("users/ann/boards/7/1"))?.value, 1);
+});
+
+test("a node does not start with a pattern that breaks a rule, and says why", async () => {
+  const settings = ["serve", "--data", temporaryPath(), ...(await trustLogin(temporaryPath())), "--jwt-write=users/{sub}/"];
+  for (const [patterns, reason] of Object.entries({
+    "users/*/boards/": /end in `\*\/`/,
+    "teams/*/boards/*/": /must lie below a prefix of jwt_write/,
+    "users/*/boards/*/,users/*/boards/*/lists/*/": /overlap/,
+  })) {
+    const { status, stderr } = spawnSync(program, [...settings, `--jwt-share=${patterns}`], {
+      encoding: "utf8",
+      timeout: 20_000,
+    });
+    assert.match(stderr, reason);
+    assert(status);
+  }
+});

@@ -1,0 +1,252 @@
+//! Shared folders: the map `users/ann/boards/7` *guards* the folder `users/ann/boards/7/`, and its
+//! field `members` says who may use that folder (invariant 45).
+//!
+//! A key shows its folder, so a request reads only the guards of the keys that it names. Nothing
+//! lists the folders of a member. `docs/design/sharing.md` has the rules.
+
+use core::fmt;
+
+use grapevine_crdt::raw::Entity;
+use serde_json::Value;
+
+use crate::{
+    Collection, EntityId, KeyPattern, Limit, Right, RightTemplate, Role, map::Map,
+    offline_edit::without_duplicates,
+};
+
+/// The field of a guard. It maps names such as `email:bob@example.org` to a role.
+const MEMBERS: &str = "members";
+/// A share gives no topics and no contacts.
+const SHARED_COLLECTIONS: [Collection; 4] = [
+    Collection::Counters,
+    Collection::Kv,
+    Collection::Maps,
+    Collection::Sets,
+];
+
+/// A value of the setting `jwt_share`, such as `users/*/boards/*/`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FolderPattern(KeyPattern);
+
+impl FolderPattern {
+    /// Returns `None` unless `text` is a pattern that ends in `*/`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_valid = text.ends_with("*/") && !text.contains(['{', '}']);
+        KeyPattern::new(text).filter(|_| is_valid).map(Self)
+    }
+
+    /// Returns true if one key can be in a folder of each.
+    fn overlaps(&self, other: &Self) -> bool {
+        let theirs = other.0.as_str().split_terminator('/');
+        let mut pairs = self.0.as_str().split_terminator('/').zip(theirs);
+        pairs.all(|(one, other)| one == other || one == "*" || other == "*")
+    }
+}
+
+impl fmt::Display for FolderPattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0.as_str())
+    }
+}
+
+/// The reason why the setting `jwt_share` is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidShares {
+    /// Nobody could write the guards of this pattern.
+    #[error(
+        "the pattern `{0}` of jwt_share must lie below a prefix of jwt_write that includes maps, \
+         as `users/*/boards/*/` lies below `users/{{sub}}/`"
+    )]
+    WithoutOwner(String),
+    /// The members of an outer folder could change the guards of the inner ones.
+    #[error("the patterns `{0}` and `{1}` of jwt_share overlap; a key can be in only one folder")]
+    Nested(String, String),
+}
+
+/// All folders that users can share. By default there are none.
+#[derive(Clone, Debug, Default)]
+pub struct SharedFolders(Vec<FolderKind>);
+
+#[derive(Clone, Debug)]
+struct FolderKind {
+    pattern: FolderPattern,
+    /// The template that lets the owner write the guard.
+    owner: RightTemplate,
+    collections: Vec<Collection>,
+}
+
+impl SharedFolders {
+    /// Takes the settings `jwt_share` and `jwt_write`.
+    pub fn new(
+        patterns: &[FolderPattern],
+        templates: &[RightTemplate],
+    ) -> Result<Self, InvalidShares> {
+        let mut kinds: Vec<FolderKind> = Vec::new();
+        for pattern in patterns {
+            if let Some(other) = kinds.iter().find(|kind| kind.pattern.overlaps(pattern)) {
+                let other = other.pattern.to_string();
+                return Err(InvalidShares::Nested(other, pattern.to_string()));
+            }
+            let guards = pattern.0.as_str().trim_end_matches('/');
+            let template_for = |collection: Collection| {
+                let mut above = templates.iter();
+                above.find(|template| template.includes(collection, guards))
+            };
+            let owner = template_for(Collection::Maps)
+                .ok_or_else(|| InvalidShares::WithoutOwner(pattern.to_string()))?;
+            let mut collections = SHARED_COLLECTIONS.to_vec();
+            collections.retain(|collection| template_for(*collection).is_some());
+            kinds.push(FolderKind {
+                pattern: pattern.clone(),
+                owner: owner.clone(),
+                collections,
+            });
+        }
+        Ok(Self(kinds))
+    }
+
+    /// Returns true if sharing is off.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the folder in which a key or a prefix lies.
+    #[must_use]
+    pub fn folder_of(&self, key: &str) -> Option<SharedFolder> {
+        self.0.iter().find_map(|kind| {
+            let prefix = kind.pattern.0.prefix_of(key)?;
+            let guard = prefix.strip_suffix('/')?;
+            Some(SharedFolder {
+                prefix: prefix.to_owned(),
+                owner_prefix: kind.owner.prefix_of(guard).unwrap_or_default().to_owned(),
+                guard: EntityId::new(Collection::Maps, guard).ok()?,
+                collections: kind.collections.clone(),
+            })
+        })
+    }
+
+    /// Returns true if the entity `id` guards a folder.
+    #[must_use]
+    pub fn is_guard(&self, id: &EntityId) -> bool {
+        !self.is_empty()
+            && id.collection() == Collection::Maps
+            && self
+                .folder_of(&format!("{}/", id.key()))
+                .is_some_and(|folder| folder.guard == *id)
+    }
+}
+
+/// One folder that its owner can share. It need not exist.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SharedFolder {
+    /// It ends with a slash.
+    pub prefix: String,
+    /// The prefix whose quota pays for the folder, such as `users/ann/`.
+    pub owner_prefix: String,
+    /// The map with the members. It is outside the folder.
+    pub guard: EntityId,
+    /// The collections that a share gives.
+    pub collections: Vec<Collection>,
+}
+
+impl SharedFolder {
+    /// Returns the rights of a member with `role`.
+    pub fn rights(&self, role: Role) -> impl Iterator<Item = Right> {
+        self.collections.iter().map(move |&collection| Right {
+            role,
+            limit: Limit::prefix(collection, self.prefix.clone()),
+        })
+    }
+}
+
+/// The field `members` of a guard. Its owner can store anything there.
+#[derive(Debug)]
+pub struct FolderMembers(Value);
+
+impl FolderMembers {
+    /// A guard that is absent, deleted or expired has no members.
+    #[must_use]
+    pub fn read(guard: &Entity, now_ms: u64) -> Self {
+        let guard = without_duplicates(Collection::Maps, guard);
+        Self(Map::read(&guard, now_ms).map_or(Value::Null, |map| map.value_at(MEMBERS)))
+    }
+
+    /// Returns the highest role of a user with these `names`.
+    #[must_use]
+    pub fn role_of(&self, names: &[String]) -> Option<Role> {
+        names.iter().filter_map(|name| role(&self.0[name])).max()
+    }
+
+    /// Returns the names that have a higher role here than in `other`.
+    pub fn above<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a String> {
+        let entries = self.0.as_object().into_iter().flatten();
+        entries.filter_map(|(name, value)| (role(value) > role(&other.0[name])).then_some(name))
+    }
+}
+
+fn role(value: &Value) -> Option<Role> {
+    match value.as_str() {
+        Some("read") => Some(Role::Read),
+        Some("write") => Some(Role::Write),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn folders(patterns: &[&str], templates: &[&str]) -> Result<SharedFolders, InvalidShares> {
+        let pattern = |text: &&str| FolderPattern::parse(text).expect("the pattern is valid");
+        let template = |text: &&str| RightTemplate::parse(text).expect("the template is valid");
+        let patterns: Vec<_> = patterns.iter().map(pattern).collect();
+        let templates: Vec<_> = templates.iter().map(template).collect();
+        SharedFolders::new(&patterns, &templates)
+    }
+
+    #[test]
+    fn a_pattern_ends_in_a_wildcard_and_a_slash() {
+        for text in ["users/*/boards/", "users/*", "b*/", "users/{sub}/*/", ""] {
+            assert_eq!(FolderPattern::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn somebody_must_be_able_to_write_the_guards() {
+        for (pattern, template) in [
+            ("users/*/", "users/{sub}/"),
+            ("teams/*/boards/*/", "users/{sub}/"),
+            ("*/*/boards/*/", "users/{sub}/"),
+            ("users/*/boards/*/", "kv:users/{sub}/"),
+        ] {
+            let error = folders(&[pattern], &[template]).expect_err(pattern);
+            assert_eq!(error, InvalidShares::WithoutOwner(pattern.to_owned()));
+        }
+    }
+
+    #[test]
+    fn patterns_do_not_nest() {
+        let boards = "users/*/boards/*/";
+        for other in [boards, "users/*/*/", "users/ann/boards/7/lists/*/"] {
+            let error = folders(&[boards, other], &["users/{sub}/"]).expect_err(other);
+            assert!(matches!(error, InvalidShares::Nested(..)), "{other}");
+        }
+        assert!(folders(&[boards, "users/*/lists/*/"], &["users/{sub}/"]).is_ok());
+    }
+
+    #[test]
+    fn a_folder_has_the_collections_of_its_templates_and_not_its_guard() {
+        let templates = ["maps:users/{sub}/", "kv:users/{sub}/", "sets:teams/{team}/"];
+        let all = folders(&["users/*/boards/*/"], &templates).expect("the settings are valid");
+        let folder = all.folder_of("users/ann/boards/7/cards/1");
+        let folder = folder.expect("the card is in a folder");
+        assert_eq!(folder.prefix, "users/ann/boards/7/");
+        assert_eq!(folder.owner_prefix, "users/ann/");
+        assert_eq!(folder.collections, [Collection::Kv, Collection::Maps]);
+        assert!(all.is_guard(&folder.guard));
+        assert_eq!(all.folder_of(folder.guard.key()), None);
+    }
+}

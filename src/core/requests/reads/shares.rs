@@ -1,0 +1,69 @@
+//! Gives a request the rights of the shared folders that it names (invariant 45).
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::raw::Entity;
+use grapevine_data::{Caller, DataView, ServiceError};
+use grapevine_model::{FolderMembers, Role, SharedFolder};
+
+use crate::Reads;
+
+impl Reads {
+    /// Adds the rights of the folders of `keys`, where the JWT alone does not give `role`. A key
+    /// can also be a prefix.
+    pub async fn resolve_shares(
+        &self,
+        caller: &mut Caller,
+        role: Role,
+        keys: &[&str],
+    ) -> Result<(), ServiceError> {
+        let folders = keys
+            .iter()
+            .filter_map(|key| caller.needed_folder(role, key));
+        let folders: BTreeSet<SharedFolder> = folders.collect();
+        if folders.is_empty() {
+            return Ok(());
+        }
+        let view = self.view()?;
+        let mut rights = Vec::new();
+        for folder in &folders {
+            let guard = Box::pin(read_guard(&view, caller, folder)).await?;
+            if let Some(role) = role_in(caller, &guard) {
+                rights.extend(folder.rights(role));
+            }
+            // The request ends its turn only when it waits, and it can name 1,000 large guards.
+            tokio::task::yield_now().await;
+        }
+        caller.add_rights(rights);
+        Ok(())
+    }
+}
+
+/// Returns the guard of `folder`, which is empty if it does not exist. An error is no denial.
+pub(crate) async fn read_guard(
+    view: &DataView,
+    caller: &Caller,
+    folder: &SharedFolder,
+) -> Result<Entity, ServiceError> {
+    require_guard(caller, folder)?;
+    let guard = view.resolve(|| Ok(view.entity(&folder.guard)?)).await?;
+    Ok(guard.unwrap_or_default())
+}
+
+/// Returns the role that a guard gives to `caller`.
+pub(crate) fn role_in(caller: &Caller, guard: &Entity) -> Option<Role> {
+    let names = caller.possible_member()?.member_names();
+    FolderMembers::read(guard, caller.clock.unix_ms()).role_of(names)
+}
+
+/// Fails on a leaf whose scope lacks the guard, because the guard would look absent there.
+pub(crate) fn require_guard(caller: &Caller, folder: &SharedFolder) -> Result<(), ServiceError> {
+    let scope = caller.guard.own_scope();
+    if !caller.guard.is_scoped() || scope.is_some_and(|leaf| leaf.may_read(&folder.guard)) {
+        return Ok(());
+    }
+    Err(ServiceError::Unavailable(format!(
+        "the members of {} are outside the scope of this leaf; send the request to a hub",
+        folder.prefix
+    )))
+}

@@ -1,0 +1,33 @@
+// A person clears the data of the site while an application is open. Chromium then closes its databases in its own way.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
+import { startBrowser, visit } from "../browser.js";
+
+test("a copy downloads again and saves after the browser has cleared its storage", async (t) => {
+  const cluster = await Cluster.start(1);
+  const browser = await startBrowser();
+  t.after(() => Promise.all([browser.close(), cluster.close()]));
+  const origin = cluster.nodes[0].url;
+  const { page, context } = await visit(browser, "about:blank");
+  await page.route(`${origin}/app`, (route) => route.fulfill({ contentType: "text/html", body: "<title>App</title>" }));
+  await page.goto(`${origin}/app`);
+  await page.evaluate(`(async () => {
+    const { Grapevine, LocalCopy } = await import("/client.js");
+    globalThis.client = new Grapevine({ nodes: location.origin });
+    globalThis.copy = await LocalCopy.open(client, { name: "app", collections: ["maps"] });
+    globalThis.notes = copy.collection("notes/");
+    await notes.create("1", { text: "before" });
+    await copy.sync();
+  })()`);
+  const devTools = await context.newCDPSession(page);
+  await devTools.send("Storage.clearDataForOrigin", { origin, storageTypes: "indexeddb" });
+  await until(() => page.evaluate("copy.state.clearedAt"), "the copy notices it");
+  const texts = await page.evaluate(`(async () => {
+    const { text } = await notes.get("1");
+    await notes.create("2", { text: "after" });
+    await copy.sync();
+    return [text, (await client.maps.get("notes/2")).text];
+  })()`);
+  assert.deepEqual(texts, ["before", "after"]);
+});

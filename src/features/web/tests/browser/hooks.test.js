@@ -1,0 +1,273 @@
+// The hooks in the code of docs/guides/local-copy.md, in `StrictMode`. Needs `npm ci` in examples/checklist.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { readFile, symlink, writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import { join, resolve } from "node:path";
+import { after, before, test } from "node:test";
+import { promisify } from "node:util";
+import { Grapevine, uuid } from "../../../../../clients/javascript/src/client.js";
+import { Cluster, Link, until } from "../../../../../clients/javascript/tests/cluster.js";
+import { startBrowser, visit } from "../browser.js";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+const root = resolve(import.meta.dirname, "../../../../..");
+const CONFIG = `export default {
+  resolve: { dedupe: ["react", "yjs"] },
+  define: { "process.env.NODE_ENV": '"development"' },
+  build: { minify: false, lib: { entry: "main.tsx", formats: ["es"], fileName: () => "main.js" } },
+};`;
+
+/** @type {Cluster} */
+let cluster;
+/** @type {import("playwright-core").Browser} */
+let browser;
+/** @type {Grapevine} */
+let api;
+let script = "";
+const server = createServer(({ url }, response) => {
+  const isScript = url === "/main.js";
+  response.setHeader("Content-Type", isScript ? "text/javascript" : "text/html; charset=utf-8");
+  response.end(isScript ? script : '<body><script type="module" src="/main.js"></script>');
+});
+
+before(async () => {
+  [cluster, browser] = await Promise.all([Cluster.start(1), startBrowser(), once(server.listen(0, "127.0.0.1"), "listening")]);
+  api = new Grapevine({ nodes: cluster.nodes[0].url });
+  const guide = await readFile(join(root, "docs/guides/local-copy.md"), "utf8");
+  const [setup, hooks] = [...guide.matchAll(/```tsx?\n(.*?)```/gs)].map((match) => match[1]);
+  const opening = setup.split("await notes.create")[0].replace('"localhost:7801"', "location.hash.slice(1)");
+  const cwd = cluster.directory;
+  await writeFile(join(cwd, "main.tsx"), opening + hooks + (await readFile(join(import.meta.dirname, "hooks.tsx"), "utf8")));
+  await writeFile(join(cwd, "vite.config.mjs"), CONFIG);
+  await symlink(join(root, "examples/checklist/node_modules"), join(cwd, "node_modules"));
+  await promisify(execFile)("node_modules/.bin/vite", ["build"], { cwd });
+  script = await readFile(join(cwd, "dist/main.js"), "utf8");
+});
+after(async () => {
+  server.close();
+  await browser.close();
+  await cluster.close();
+});
+
+/** Opens the page as a new person, with a line of their own. @param {import("node:test").TestContext} t */
+async function openDevice(t) {
+  const link = await Link.to(cluster.nodes[0].http);
+  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
+  const device = await visit(browser, `http://127.0.0.1:${port}/#${link.url}`);
+  t.after(async () => {
+    await device.context.close();
+    link.close();
+    assert.deepEqual(device.errors, []);
+  });
+  await device.page.locator("#count").waitFor();
+  return { ...device, link };
+}
+
+/** Stores a note, and returns the means to find it. */
+async function createNote(text = "") {
+  const title = uuid();
+  const key = `notes/${title}`;
+  await api.maps.put(key, { title, text, done: false });
+  const input = (/** @type {Page} */ page) => page.getByLabel(title);
+  /** @param {Page} page @param {string} expected */
+  const untilShown = (page, expected) =>
+    until(async () => (await input(page).inputValue()) === expected, `the input has ${expected}`);
+  /** @param {Page} page @param {Record<string, unknown>} fields */
+  const untilCopied = (page, fields) =>
+    until(
+      async () => {
+        const record = Object(await page.evaluate(`notes.get("${title}")`));
+        return Object.entries(fields).every(([name, value]) => record[name] === value);
+      },
+      `the device has ${JSON.stringify(fields)}`,
+    );
+  /** The visible text on the node, and its conflicts. @param {string[]} expected */
+  const untilStored = (...expected) =>
+    until(async () => {
+      const texts = [(await api.maps.get(key))?.text, ...(await api.maps.conflicts(key)).items.map(({ value }) => value)];
+      return String(texts.sort()) === String(expected.sort());
+    }, `the node has ${expected}`);
+  return { key, input, untilShown, untilCopied, untilStored };
+}
+
+/** @param {Page} page @param {string} id @param {string} text */
+const untilText = (page, id, text) => until(async () => (await page.locator(id).innerText()) === text, `${id} is ${text}`);
+
+test("each key survives a reload, with and without a line, and conflicts with no other", async (t) => {
+  const note = await createNote();
+  const { page, link } = await openDevice(t);
+  let text = "";
+  for (const key of "The pump") {
+    await note.untilShown(page, text);
+    link.set(text.length % 4 < 2 ? "partitioned" : "open");
+    await note.input(page).press("End");
+    await page.keyboard.type(key);
+    text += key;
+    await note.untilCopied(page, { text });
+    await page.reload();
+  }
+  await note.untilStored("The pump");
+});
+
+test("the text is saved although its note leaves the list", async (t) => {
+  const note = await createNote();
+  const { page } = await openDevice(t);
+  await note.input(page).pressSequentially("leaks");
+  await api.maps.patch(note.key, { done: true });
+  await note.input(page).waitFor({ state: "detached" });
+  await note.untilStored("leaks");
+});
+
+test("the cursor stays in the middle, also with an input method", async (t) => {
+  const note = await createNote("hello ");
+  const { page, context } = await openDevice(t);
+  await note.input(page).press("Home");
+  await page.keyboard.press("ArrowRight");
+  let typed = "";
+  for (const key of "world") {
+    await page.keyboard.type(key);
+    typed += key;
+    await note.untilCopied(page, { text: `h${typed}ello ` });
+  }
+  const devtools = await context.newCDPSession(page);
+  for (const text of ["に", "にほ", "にほん"]) {
+    await devtools.send("Input.imeSetComposition", { text, selectionStart: text.length, selectionEnd: text.length });
+    await note.untilStored(`hworld${text}ello `);
+  }
+  // The person needs a minute to choose the word, and Bob replaces the text meanwhile.
+  await page.clock.install();
+  await devtools.send("Input.imeSetComposition", { text: "二本", selectionStart: 2, selectionEnd: 2 });
+  await note.untilStored("hworld二本ello ");
+  await api.maps.patch(note.key, { text: "Bob" });
+  await note.untilCopied(page, { text: "Bob" });
+  await page.clock.fastForward(5_000);
+  await devtools.send("Input.insertText", { text: "日本" });
+  await page.keyboard.type("!");
+  await note.untilStored("hworld日本!ello ", "Bob");
+});
+
+test("Bob's text does not enter while Ann types, and the input follows the record afterwards", async (t) => {
+  const note = await createNote();
+  const [ann, bob] = [await openDevice(t), await openDevice(t)];
+  // Ann's pause ends only when the test says so.
+  await ann.page.evaluate(`{
+    const start = setTimeout;
+    globalThis.setTimeout = (act, ms) => (ms === 2000 ? void (globalThis.endPause = act) : start(act, ms));
+  }`);
+  await note.input(ann.page).pressSequentially("Ann");
+  await note.untilShown(bob.page, "Ann");
+  await note.input(bob.page).fill("Bob");
+  await note.untilCopied(ann.page, { text: "Bob" });
+  await ann.page.keyboard.type(" types");
+  await note.untilStored("Ann types", "Bob");
+  await api.maps.patch(note.key, { text: "later" });
+  await note.untilShown(bob.page, "later");
+  await note.untilCopied(ann.page, { text: "later" });
+  assert.equal(await note.input(ann.page).inputValue(), "Ann types");
+  await ann.page.evaluate("endPause()");
+  await note.untilShown(ann.page, "later");
+});
+
+test("a tab shows the paragraph of a second tab before its own pause has ended", async (t) => {
+  const note = await createNote();
+  const { page, context, link } = await openDevice(t);
+  await note.input(page).waitFor();
+  link.set("partitioned");
+  const second = await context.newPage();
+  await second.goto(page.url());
+  await note.input(page).pressSequentially("One.");
+  await note.input(page).dispatchEvent("compositionstart");
+  await note.untilShown(second, "One.");
+  await note.input(second).press("End");
+  await second.keyboard.type(" Two.");
+  await note.untilShown(page, "One. Two.");
+  await page.keyboard.type(" Three.");
+  await note.untilCopied(page, { text: "One. Two. Three." });
+  link.set("open");
+  await page.evaluate("copy.sync()");
+  await note.untilStored("One. Two. Three.");
+});
+
+test("a text that a schema or the disk refuses stays in the input, with the reason", async (t) => {
+  const note = await createNote();
+  await api.schemas.put(note.key, { properties: { text: { maxLength: 3 } } });
+  const { page } = await openDevice(t);
+  await note.input(page).fill("too long");
+  await note.input(page).blur();
+  await page.getByText("/text").waitFor();
+  await page.reload();
+  await note.untilShown(page, "too long");
+
+  await page.evaluate(`
+    globalThis.put = IDBObjectStore.prototype.put;
+    IDBObjectStore.prototype.put = () => { throw new DOMException("The disk is full.", "QuotaExceededError") };
+    undefined`);
+  await note.input(page).fill("ok");
+  await note.input(page).blur();
+  await page.getByText("The disk is full.").waitFor();
+  assert.equal(await note.input(page).inputValue(), "ok");
+  await page.evaluate("void (IDBObjectStore.prototype.put = put)");
+  await note.untilStored("ok");
+  await page.getByText(/disk is full|\/text/).waitFor({ state: "detached" });
+});
+
+test("two inputs of one field share their text, and a closing copy stores the last keys", async (t) => {
+  await api.maps.put("notes/twice", { text: "", title: "Twice", done: true });
+  const { page } = await openDevice(t);
+  for (const [index, text] of ["abc", "def", "ghi"].entries()) {
+    await page.locator(`#input${(index % 2) + 1}`).press("End");
+    await page.keyboard.type(text);
+  }
+  await page.evaluate(`notes.get("twice").then((note) => {
+    const field = notes.field(note, "text");
+    for (const key of "jkl") field.set(field.getSnapshot().value + key);
+    doc.getText().insert(0, "closed");
+    copy.close();
+  })`);
+  const second = await page.context().newPage();
+  await second.goto(page.url());
+  await until(async () => (await second.locator("#input1").inputValue()) === "abcdefghijkl", "all keys are stored");
+  await until(() => second.evaluate('globalThis.doc?.getText().toString().includes("closed")'), "the document is stored");
+});
+
+test("a component renders again only when its own data changes", async (t) => {
+  const note = await createNote();
+  for (const title of ["Bus", "Bus 2", "Car"]) await api.maps.put(`notes/${title.toLowerCase()}`, { title, done: true });
+  const { page, link } = await openDevice(t);
+  await untilText(page, "#search", "Bus 2,Bus");
+  await untilText(page, "#bus", "Bus");
+  await page.evaluate("copy.sync()");
+  const before = await page.evaluate("renders");
+  await note.input(page).pressSequentially("other");
+  await note.untilStored("other");
+  await page.evaluate("copy.sync()");
+  assert.deepEqual(await page.evaluate("renders"), before);
+
+  await page.evaluate('setSearch("C")');
+  await untilText(page, "#search", "Car");
+  await api.maps.patch("notes/bus", { title: "Coach" });
+  await api.counters.increment("stats/done", 2);
+  await untilText(page, "#bus", "Coach");
+  await untilText(page, "#search", "Coach,Car");
+  await untilText(page, "#count", "2");
+  link.set("partitioned");
+  await untilText(page, "#online", "false");
+});
+
+test("a photo and a Yjs document reach another user", async (t) => {
+  await api.maps.put("notes/photo", { title: "Photo", done: true });
+  const [ann, bob] = [await openDevice(t), await openDevice(t)];
+  for (const { page } of [ann, bob]) await untilText(page, "#doc", "saved");
+  bob.link.set("partitioned");
+  await ann.page.evaluate('doc.getText().insert(0, "together")');
+  await untilText(ann.page, "#doc", "waiting");
+  await ann.page.evaluate('notes.attach("photo", "photos", new Blob(["pixels"])).then(() => copy.flush())');
+  bob.link.set("open");
+  await bob.page.evaluate("copy.sync()");
+  await until(async () => String(await bob.page.evaluate("String(doc.getText())")).includes("together"), "Bob has the text");
+  const url = await until(() => bob.page.getByText("photo", { exact: true }).getAttribute("href"), "the photo has a URL");
+  assert.equal(await bob.page.evaluate(`fetch("${url}").then((response) => response.text())`), "pixels");
+});
