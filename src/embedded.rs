@@ -34,7 +34,9 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 const RESPONSE_TIME: Duration = Duration::from_secs(2);
 /// The longest time for which a shutdown sends writes.
 const HANDOVER_TIME: Duration = Duration::from_secs(10);
-/// The pause between two checks while a caller waits for its writes to arrive.
+/// The longest time for which a start waits for the scope of a new leaf.
+const SCOPE_TIME: Duration = Duration::from_secs(30);
+/// The pause between two checks while a caller waits.
 const CHECK_PERIOD: Duration = Duration::from_millis(50);
 
 static RUNTIME: LazyLock<std::io::Result<Runtime>> =
@@ -260,6 +262,7 @@ async fn run(
     started: oneshot::Sender<Result<Parts, NodeError>>,
     stop: CancellationToken,
 ) {
+    let has_invitation = config.join.is_some();
     // A join can wait for ever, and a drop waits for this task.
     let join = grapevine_node::join(&mut config, SettingValues::new());
     match stop.run_until_cancelled(join).await {
@@ -285,11 +288,24 @@ async fn run(
     };
     match running {
         Ok((parts, shutdown)) => {
+            if has_invitation {
+                let scope = wait_for_scope(&parts.service);
+                stop.run_until_cancelled(scope).await;
+            }
             drop(started.send(Ok(parts)));
             stop.cancelled().await;
             shutdown.await;
         }
         Err(error) => drop(started.send(Err(error))),
+    }
+}
+
+/// A leaf with a scope refuses all requests until that scope has arrived, a moment after its join.
+async fn wait_for_scope(service: &Service) {
+    let store = &service.local.store;
+    let deadline = Instant::now() + SCOPE_TIME;
+    while store.identity().is_scoped() && store.own_scope().is_none() && Instant::now() < deadline {
+        sleep(CHECK_PERIOD).await;
     }
 }
 

@@ -17,14 +17,14 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use grapevine::{
-    ClientError, Condition, ContactBody, InvitationDraft, Node, NodeBuilder, ProblemKind,
+    ClientError, Condition, ContactBody, InvitationDraft, Node, NodeBuilder, ProblemKind, Route,
     new_secret,
 };
 use serde_json::json;
 
 use crate::support::{
     nodes::TestCluster,
-    wait::{DEADLINE, cancel_at},
+    wait::{DEADLINE, cancel_at, eventually},
 };
 
 fn builder(site: &TestCluster, name: &str) -> NodeBuilder {
@@ -243,6 +243,50 @@ async fn a_program_joins_by_invitation_and_can_cancel_the_wait_for_a_hub() -> Re
     kiosk.counters().increment("visits", 1).await?;
     assert!(kiosk.wait_until_synced(DEADLINE).await);
     assert_eq!(visits(&office).await?, 1);
+    Ok(())
+}
+
+/// Starts a hub, and a leaf that has only the keys under `shop/`.
+async fn office_and_shop(site: &TestCluster) -> Result<(Node, Node)> {
+    let office = builder(site, "office").secret(&new_secret());
+    let office = office.start().await?;
+    let draft = InvitationDraft {
+        write: vec!["shop/".to_owned()],
+        ..InvitationDraft::leaf("shop")
+    };
+    let invitation = office.cluster().invite(&draft).await?.invitation;
+    let shop = builder(site, "shop").join(&invitation).start().await?;
+    // The first request needs no wait.
+    shop.counters().increment("shop/visits", 1).await?;
+    Ok((office, shop))
+}
+
+#[tokio::test]
+async fn a_leaf_with_a_scope_is_no_copy_of_its_hub() -> Result<()> {
+    let site = TestCluster::new();
+    let (office, shop) = office_and_shop(&site).await?;
+    office.counters().increment("salaries", 1).await?;
+    office.cluster().wait(DEADLINE).await?;
+    assert!(shop.wait_until_synced(DEADLINE).await);
+    assert!(!office.is_synced().await);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_status_shows_at_once_that_a_leaf_with_a_scope_lacks_a_write() -> Result<()> {
+    let site = TestCluster::new();
+    let (office, shop) = office_and_shop(&site).await?;
+    office.cluster().wait(DEADLINE).await?;
+    drop(shop);
+    let absent_shop = async || {
+        let mut members = office.cluster().status().await.ok()?.members.into_iter();
+        members.find(|member| member.name == "shop" && member.route == Route::Unreachable)
+    };
+    eventually("the end of the link", absent_shop).await;
+
+    office.counters().increment("shop/visits", 1).await?;
+    let shop = absent_shop().await.context("no shop")?;
+    assert_eq!((shop.agrees, shop.lag), (false, None));
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use grapevine_cluster as cluster;
 use grapevine_cluster::{ClusterControl, ForgetError, GcProgress, LeaveError, MemberStatus};
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_data::{Caller, ServiceError, WriteTracker};
-use grapevine_model::{Collection, EntityId, PartitionSet, Role, WriteConcern, rfc3339};
+use grapevine_model::{Collection, EntityId, LeafId, PartitionSet, Role, WriteConcern, rfc3339};
 use grapevine_requests::{Confirmations, IdempotencyKeys, LocalNode};
 use grapevine_sharding::{Handoff, Router, count_partitions, missing_copies};
 use grapevine_util::future::BoxFuture;
@@ -271,9 +271,11 @@ impl ClusterAdmin {
         if others.is_empty() || self.cluster.unmet().is_some() || !self.handoff.hints.is_empty() {
             return false;
         }
-        // A leaf or an ephemeral member cannot be asked, but it reports.
-        if self.confirmations.trusts_reports() && others.iter().any(|member| member.lag == Some(0))
-        {
+        // A leaf or an ephemeral member cannot be asked, but it reports. A leaf with a scope has
+        // only a part of the data, even without lag.
+        let has_all_writes =
+            |member: &MemberStatus| member.lag == Some(0) && !LeafId::is_scoped(member.replica);
+        if self.confirmations.trusts_reports() && others.iter().any(has_all_writes) {
             return true;
         }
         let stored = PartitionSet::USER.intersection(self.local.store.snapshot().state().present());

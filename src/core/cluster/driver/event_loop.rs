@@ -172,7 +172,10 @@ impl EventLoop {
                     next_tick.as_mut().reset(time::Instant::now() + pause);
                 }
                 Ok(()) = phase.changed() => self.update_condition(),
-                Some(control) = controls.recv() => control(&mut self),
+                Some(control) = controls.recv() => {
+                    self.engine.update_projections(&StoreView::new(&shared));
+                    control(&mut self);
+                }
                 1.. = self.results.recv_many(&mut results, MAX_RESULTS_WAITING) => {
                     self.step_all(results.drain(..), None);
                 }

@@ -51,6 +51,12 @@ impl Engine {
         }
     }
 
+    /// Brings the views of the scoped leaves up to date, as each step does. Call it before a query
+    /// between two steps. Otherwise such a leaf seems to have the writes since the last step.
+    pub fn update_projections(&mut self, view: &dyn View) {
+        self.cluster.projections.update(view);
+    }
+
     /// Returns the state of each node that was up since the start or has reported, ordered by
     /// replica id.
     #[must_use]
