@@ -2343,8 +2343,8 @@ export interface Member {
   http: string;
   /**
    * How many writes of the answering node this member lacked when it last reported; null if it
-   * has not reported yet. For a leaf with a scope, it is 0 or null, because the number would
-   * include the writes of other scopes.
+   * has not reported yet. For a leaf with a scope, a hub gives 0 or null, because the number
+   * would include the writes of other scopes.
    */
   lag: number | null;
   /**

@@ -65,7 +65,7 @@ pub struct MemberStatus {
     /// True if the root digest that it last sent equals ours.
     pub agrees: bool,
     /// How many of our writes it lacked when it last reported; `None` if it has not reported yet.
-    /// For a leaf with a scope, it is zero or `None`.
+    /// For a leaf with a scope, a hub gives zero or `None`.
     pub lag: Option<u64>,
     /// The time since it was last alive; `None` if it has not been since this node started.
     pub last_heard: Option<Duration>,

@@ -104,8 +104,8 @@ pub struct Member {
     /// partitions that both have count.
     pub agrees: bool,
     /// How many writes of the answering node this member lacked when it last reported; null if it
-    /// has not reported yet. For a leaf with a scope, it is 0 or null, because the number would
-    /// include the writes of other scopes.
+    /// has not reported yet. For a leaf with a scope, a hub gives 0 or null, because the number
+    /// would include the writes of other scopes.
     #[schema(required)]
     pub lag: Option<u64>,
     /// The time since it was last alive, in milliseconds.
