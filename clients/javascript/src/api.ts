@@ -50,7 +50,7 @@ export type DuplicateReason = "phone" | "email" | "name";
  */
 export type Duration = number | string;
 /**
- * What a user may do in a folder.
+ * The rights of a user in a folder.
  */
 export type FolderAccess = "denied" | "read" | "write";
 /**

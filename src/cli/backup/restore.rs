@@ -83,7 +83,7 @@ pub(crate) struct Restore {
     settings: SettingFlags<true>,
 }
 
-/// What the restore has added to the data of the backup.
+/// The additions of a restore to the data of the backup.
 enum Restored {
     /// A copy, with the name of its new cluster.
     Copy(String),

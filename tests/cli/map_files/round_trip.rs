@@ -15,7 +15,7 @@ use super::{records_by_id, start, store};
 use crate::support::program::{error_message, run_on, text, text_of};
 
 const ROUNDS: usize = 12;
-/// What means something to a CSV parser, a spreadsheet or the import.
+/// Texts with a special meaning for a CSV parser, a spreadsheet or the import.
 const PIECES: &[&str] = &[
     ",", ";", "\t", "|", "\"", "'", "\n", "\r", "\0", "\n\0", "\u{feff}", " ", "=", "+", "-", "@",
     ".", "/", "\\", "_id", "$field:", "a", "é", "0", "1", "e", "true", "null", "[", "]", "{",

@@ -53,7 +53,7 @@ pub struct Change<V = Value> {
     pub access: Option<FolderAccess>,
 }
 
-/// What a user may do in a folder.
+/// The rights of a user in a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum FolderAccess {

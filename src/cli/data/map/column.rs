@@ -24,7 +24,7 @@ pub(super) struct Column {
     pub(super) cell_type: CellType,
 }
 
-/// What the cells of a column look like.
+/// The types that the cells of a column seem to have.
 pub(super) struct ColumnSurvey {
     name: String,
     is_key: bool,

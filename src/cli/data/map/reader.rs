@@ -41,7 +41,7 @@ pub(super) struct Row {
 /// Gets each row. An error ends the reading.
 pub(super) type Consumer<'a> = &'a mut dyn FnMut(Row) -> anyhow::Result<()>;
 
-/// What the first reading of a file finds, before anything is stored.
+/// The result of the first pass over a file, which stores nothing.
 #[derive(Default)]
 pub(super) struct Survey {
     /// Lines for the user about the columns.

@@ -15,7 +15,7 @@ use crate::{Command, QuotaLimits, ServiceError, Write};
 /// Beside its name, each lowered member may add this much data: a conflict, and a stamp.
 const MAX_REVOCATION_BYTES: usize = 400;
 
-/// What a write has done to the members of shared folders.
+/// The effect of a write on the members of shared folders.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum MemberChange {
     #[default]

@@ -150,8 +150,8 @@ async fn carddav_reads_are_logged_with_the_number_of_cards_that_were_sent() {
     let mut node = SeededNode::start(directory.path()).await;
     let report = |name: &str, content: &str| {
         let spaces = r#"xmlns="DAV:" xmlns:c="urn:ietf:params:xml:ns:carddav""#;
-        let wanted = "<prop><c:address-data/></prop>";
-        format!("REPORT /dav/contacts/ <{name} {spaces}>{wanted}{content}</{name}>")
+        let props = "<prop><c:address-data/></prop>";
+        format!("REPORT /dav/contacts/ <{name} {spaces}>{props}{content}</{name}>")
     };
     // The book has two contacts and the card of their group.
     let href = "<href>/dav/contacts/~ada.vcf</href>";
