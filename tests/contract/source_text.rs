@@ -53,7 +53,7 @@ fn only_the_key_space_of_redis_knows_the_store() {
 fn the_client_and_its_crates_use_nothing_of_unix() {
     for root in [
         "clients/rust/client",
-        "clients/rust/api",
+        "src/core/api",
         "src/core/consistency",
         "src/core/util",
         "crdt/src",

@@ -4,7 +4,7 @@
 //! decides what the fields mean.
 //!
 //! This crate is not published yet, and `grapevine` on crates.io is another project. Depend on a
-//! clone: `grapevine-api = { path = "../grapevine/clients/rust/api" }`.
+//! clone: `grapevine-api = { path = "../grapevine/src/core/api" }`.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
