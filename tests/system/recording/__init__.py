@@ -1,0 +1,1 @@
+"""The parts of `record_fixtures.py`, one module for each subject."""
