@@ -64,6 +64,21 @@ use_python() {
     fi
 }
 
+# use_npm FOLDER: installs the packages in the lock file of this folder, unless they are installed already.
+use_npm() {
+    has npm npm || return 1
+    if ! node -e 'const [a, b] = process.versions.node.split("."); process.exit(a > 20 || (a == 20 && b >= 19) ? 0 : 1)'; then
+        skipped "Node 20.19 or newer is missing"
+        return 1
+    fi
+    local installed=$1/node_modules/.package-lock.json
+    if [ "$installed" -nt "$1/package-lock.json" ] && [ "$installed" -nt "$1/package.json" ]; then return; fi
+    (cd "$1" && timeout 120 npm ci --silent --no-audit --no-fund --ignore-scripts) || {
+        skipped "the tools in $1/package.json cannot be installed from npm"
+        return 1
+    }
+}
+
 # Succeeds if cargo-deny is there, or comes from conda-forge.
 has_cargo_deny() {
     local prefix=$PWD/target/cargo-deny
