@@ -1,8 +1,7 @@
 //! Feeds of server-sent events. After a disconnect, a feed continues where it stopped.
 
 use std::{
-    collections::VecDeque,
-    fmt,
+    fmt, io,
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
@@ -11,10 +10,11 @@ use std::{
 use bytes::Bytes;
 use futures_util::{
     Stream, StreamExt,
-    stream::{self, BoxStream},
+    stream::{self, BoxStream, Peekable},
 };
 use hyper::header::{ACCEPT, HeaderName};
 use serde::de::DeserializeOwned;
+use sse_stream::{Sse, SseByteStream};
 use tokio::time::sleep;
 
 use crate::{
@@ -33,16 +33,10 @@ const SILENCE: Duration = Duration::from_secs(60);
 const CHECK_AFTER: Duration = Duration::from_secs(16);
 /// The pause before a feed reconnects.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Maximum number of bytes of one event.
-const MAX_EVENT_BYTES: usize = 16 * 1_024 * 1_024;
+/// Maximum number of bytes of one line of an event.
+const MAX_LINE_BYTES: usize = 16 * 1_024 * 1_024;
 
-/// A server-sent event.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Event {
-    kind: String,
-    data: String,
-    id: Option<String>,
-}
+type Events = BoxStream<'static, Result<Sse, sse_stream::Error>>;
 
 /// A [`Stream`] of events. If a node fails, or if you read slowly, the feed continues from its
 /// position. It misses no event, but it may return one twice. Of several changes of a key that it
@@ -70,8 +64,7 @@ impl<T: DeserializeOwned + 'static> Feed<T> {
             first,
             again,
             last_id: position.map(str::to_owned),
-            body: None,
-            parser: Parser::default(),
+            connection: None,
         };
         client.in_runtime(Box::pin(reader.connect())).await?;
         let position = reader.last_id.clone();
@@ -160,27 +153,29 @@ struct EventReader {
     first: Call,
     again: Call,
     last_id: Option<String>,
-    /// The address of the node, and its response.
-    body: Option<(String, Body)>,
-    parser: Parser,
+    /// The address of the node, and its events.
+    connection: Option<(String, Peekable<Events>)>,
 }
 
 impl EventReader {
     async fn next<T: DeserializeOwned>(&mut self) -> Result<T> {
         loop {
-            while let Some(event) = self.parser.events.pop_front() {
+            while let Some((node, events)) = &mut self.connection {
+                let Some(event) = events.next().await else {
+                    break;
+                };
+                let event =
+                    event.map_err(|error| ClientError::unexpected(node, error.to_string()))?;
                 self.last_id = event.id.or(self.last_id.take());
-                if event.kind == OVERFLOW {
-                    self.body = None;
-                } else if !event.data.is_empty() {
-                    return serde_json::from_str(&event.data)
-                        .map_err(|error| self.unexpected(&error.to_string()));
+                if event.event.as_deref() == Some(OVERFLOW) {
+                    break;
+                }
+                if let Some(data) = event.data.filter(|data| !data.is_empty()) {
+                    return serde_json::from_str(&data)
+                        .map_err(|error| ClientError::unexpected(node, error.to_string()));
                 }
             }
-            if self.body.is_some() {
-                self.receive().await?;
-                continue;
-            }
+            self.connection = None;
             sleep(PAUSE).await;
             if let Err(error) = self.connect().await {
                 if error.is(ProblemKind::Gone) {
@@ -195,7 +190,6 @@ impl EventReader {
     }
 
     async fn connect(&mut self) -> Result<()> {
-        self.parser = Parser::default();
         let call = match &self.last_id {
             Some(id) => self.again.clone().header(LAST_EVENT_ID, id)?,
             None => self.first.clone(),
@@ -203,112 +197,78 @@ impl EventReader {
         // A node can explain a refusal only to clients that accept problem documents.
         let call = call.header(ACCEPT, "text/event-stream, application/problem+json")?;
         let (node, response) = self.client.stream(&call).await?;
-        self.body = Some((node.clone(), response.into_body()));
-        // A new stream begins with its position. Without it, another node could not continue.
-        while self.last_id.is_none() && self.parser.events.is_empty() {
-            if self.body.is_none() {
-                let why = "the stream has ended";
-                return Err(ClientError::no_response(&node, why, false));
-            }
-            self.receive().await?;
-            let first = self
-                .parser
-                .events
-                .front()
-                .filter(|event| event.data.is_empty());
-            self.last_id = first.and_then(|event| event.id.clone());
-        }
-        Ok(())
-    }
-
-    /// Parses the next bytes, or drops a connection that has failed.
-    async fn receive(&mut self) -> Result<()> {
-        if let Some((node, body)) = &mut self.body {
-            match self
-                .client
-                .unless_frozen(node, CHECK_AFTER, next_chunk(body, SILENCE))
-                .await
-            {
-                Some(Ok(Some(bytes))) => self.parser.push(&bytes),
-                _ => self.body = None,
-            }
-        }
-        if self.parser.buffer.len() > MAX_EVENT_BYTES {
-            return Err(self.unexpected("an event is too long"));
-        }
-        Ok(())
-    }
-
-    fn unexpected(&self, why: &str) -> ClientError {
-        ClientError::unexpected(self.body.as_ref().map_or("", |(node, _)| node), why)
-    }
-}
-
-/// Parses server-sent events (HTML standard, section 9.2.6).
-#[derive(Debug, Default)]
-struct Parser {
-    buffer: Vec<u8>,
-    current: Event,
-    events: VecDeque<Event>,
-}
-
-impl Parser {
-    fn push(&mut self, bytes: &Bytes) {
-        self.buffer.extend_from_slice(bytes);
-        let mut parsed = 0;
-        while let Some(length) = self.buffer[parsed..].iter().position(|byte| *byte == b'\n') {
-            let line = &self.buffer[parsed..parsed + length];
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
-            let line = String::from_utf8_lossy(line).into_owned();
-            parsed += length + 1;
-            self.line(&line);
-        }
-        self.buffer.drain(..parsed);
-    }
-
-    fn line(&mut self, line: &str) {
-        if line.is_empty() {
-            self.events.push_back(std::mem::take(&mut self.current));
-            return;
-        }
-        let (field, value) = line.split_once(':').unwrap_or((line, ""));
-        let value = value.strip_prefix(' ').unwrap_or(value);
-        match field {
-            "event" => value.clone_into(&mut self.current.kind),
-            "id" => self.current.id = Some(value.to_owned()),
-            "data" => {
-                if !self.current.data.is_empty() {
-                    self.current.data.push('\n');
+        let chunks = chunks(self.client.clone(), node.clone(), response.into_body());
+        let mut events = parse(chunks).peekable();
+        if self.last_id.is_none() {
+            // A new stream begins with its position. Without it, another node could not continue.
+            match Pin::new(&mut events).peek().await {
+                Some(Ok(first)) if first.data.is_none() => self.last_id.clone_from(&first.id),
+                Some(_) => {}
+                None => {
+                    return Err(ClientError::no_response(
+                        &node,
+                        "the stream has ended",
+                        false,
+                    ));
                 }
-                self.current.data.push_str(value);
             }
-            _ => {}
         }
+        self.connection = Some((node, events));
+        Ok(())
     }
+}
+
+/// Returns the bytes of a response. They end when the connection fails, or when `node` is frozen.
+fn chunks(client: Client, node: String, body: Body) -> impl Stream<Item = Bytes> + Send {
+    stream::unfold((client, node, body), |(client, node, mut body)| async {
+        let chunk = next_chunk(&mut body, SILENCE);
+        let bytes = client
+            .unless_frozen(&node, CHECK_AFTER, chunk)
+            .await?
+            .ok()??;
+        Some((bytes, (client, node, body)))
+    })
+}
+
+fn parse(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Events {
+    // The parser buffers a line of any length.
+    let mut line_bytes = 0;
+    let limited = chunks.map(move |bytes| {
+        line_bytes = if bytes.contains(&b'\n') {
+            0
+        } else {
+            line_bytes + bytes.len()
+        };
+        if line_bytes > MAX_LINE_BYTES {
+            return Err(io::Error::other("an event is too long"));
+        }
+        Ok(bytes)
+    });
+    SseByteStream::new(limited).boxed()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn events_are_parsed_the_same_however_the_bytes_are_split() {
-        let text = ": beat\n\nevent: change\r\ndata: {\"a\":\ndata: \"ü\"}\nid: 7\n\nid: 8\n\n";
-        let read = |pieces: &[&[u8]]| {
-            let mut parser = Parser::default();
-            for piece in pieces {
-                parser.push(&Bytes::copy_from_slice(piece));
-            }
-            Vec::from(parser.events)
-        };
-        let whole = read(&[text.as_bytes()]);
-        assert_eq!(whole.len(), 3);
-        assert_eq!(whole[1].kind, "change");
-        assert_eq!(whole[1].data, "{\"a\":\n\"ü\"}");
-        assert_eq!(whole[2].id.as_deref(), Some("8"));
+    #[tokio::test]
+    async fn events_are_parsed_the_same_however_the_bytes_are_split() {
+        let text =
+            ": beat\n\nevent: change\r\ndata: {\"a\":\ndata: \"ü\"}\nid: 7\n\nid: 8\n\nid: 9";
+        let change = Sse::default().event("change").data("{\"a\":\n\"ü\"}");
+        let expected = [change.id("7"), Sse::default().id("8")];
         for cut in 0..text.len() {
             let (one, two) = text.as_bytes().split_at(cut);
-            assert_eq!(read(&[one, two]), whole, "cut at {cut}");
+            let events = parse(stream::iter([one, two].map(Bytes::from_static)));
+            let events: Vec<_> = events.map(|event| event.expect("valid")).collect().await;
+            assert_eq!(events, expected, "cut at {cut}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_endless_line_is_an_error() {
+        let mut events = parse(stream::repeat(Bytes::from(vec![b'a'; 1 << 20])));
+        let error = events.next().await.expect("an item").expect_err("no event");
+        assert!(error.to_string().contains("too long"), "{error}");
     }
 }

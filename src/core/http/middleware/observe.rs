@@ -35,7 +35,6 @@ pub(crate) async fn observe(
     let id = state.request_ids.for_request(request.headers());
     request.extensions_mut().insert(Arc::clone(&state));
 
-    // The `CorsLayer` of `tower-http` takes every `OPTIONS` for a preflight, but WebDAV uses it too.
     let preflight = state.cors.preflight(request.method(), request.headers());
     let mut response = if let Some(preflight) = preflight {
         preflight

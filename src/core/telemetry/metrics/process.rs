@@ -1,119 +1,74 @@
 //! Metrics of this process on Linux, under the usual names. Other systems have none.
 
-use std::{fs, time::Duration};
+#[cfg(target_os = "linux")]
+use procfs::process::{LimitValue, Process};
 
-use super::{Exposition, to_f64};
+use super::Exposition;
 
-/// Linux reports times to programs in ticks of 1/100 s, whatever tick rate the kernel itself uses.
-const TICKS_PER_SECOND: f64 = 100.0;
-
-/// Adds the memory, processor time, threads, file descriptors and start time of this process.
-/// Values that cannot be read are left out.
+/// Adds the memory, CPU time, threads, file descriptors and start time of this process. Values that
+/// cannot be read are left out.
+#[cfg(target_os = "linux")]
+#[expect(clippy::cast_precision_loss, reason = "these numbers are below 2^52")]
 pub fn measure_process(out: &mut Exposition) {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    if let Some(bytes) = kibibytes(&status, "VmRSS:") {
+    let Ok(process) = Process::myself() else {
+        return;
+    };
+    if let Some(bytes) = resident_bytes() {
         let help = "Resident memory of the process, in bytes";
         out.gauge("process_resident_memory_bytes", help, bytes);
     }
-    if let Some(bytes) = kibibytes(&status, "VmSize:") {
+    if let Ok(stat) = process.stat() {
+        let seconds = |ticks| ticks as f64 / procfs::ticks_per_second() as f64;
         let help = "Virtual memory of the process, in bytes";
-        out.gauge("process_virtual_memory_bytes", help, bytes);
-    }
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    if let Some(used) = Stat::parse(&stat) {
+        out.gauge("process_virtual_memory_bytes", help, stat.vsize as f64);
         let help = "User and system processor time of the process, in seconds";
-        out.count_seconds("process_cpu_seconds", help, used.cpu);
-        out.gauge(
-            "process_threads",
-            "Number of threads of the process",
-            used.threads,
-        );
-        if let Some(booted) = booted(&fs::read_to_string("/proc/stat").unwrap_or_default()) {
+        let cpu = std::time::Duration::from_secs_f64(seconds(stat.utime + stat.stime));
+        out.count_seconds("process_cpu_seconds", help, cpu);
+        let help = "Number of threads of the process";
+        out.gauge("process_threads", help, stat.num_threads as f64);
+        if let Ok(boot_s) = procfs::boot_time_secs() {
             let help = "Start time of the process, in seconds since 1970";
-            let started = booted + used.started_after;
-            out.gauge("process_start_time_seconds", help, started);
+            let start_s = boot_s as f64 + seconds(stat.starttime);
+            out.gauge("process_start_time_seconds", help, start_s);
         }
     }
-    if let Ok(open) = fs::read_dir("/proc/self/fd") {
+    if let Ok(open) = process.fd_count() {
         let help = "Number of open files and sockets";
-        out.gauge("process_open_fds", help, to_f64(open.count()));
+        out.gauge("process_open_fds", help, open as f64);
     }
-    let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    if let Some(max) = max_files(&limits) {
+    if let Ok(limits) = process.limits()
+        && let LimitValue::Value(max) = limits.max_open_files.soft_limit
+    {
         let help = "Greatest allowed number of open files and sockets";
-        out.gauge("process_max_fds", help, max);
+        out.gauge("process_max_fds", help, max as f64);
     }
 }
 
 /// Returns the resident memory of this process in bytes, if the system reports it.
+#[cfg(target_os = "linux")]
+#[expect(clippy::cast_precision_loss, reason = "the number is below 2^52")]
 #[must_use]
 pub fn resident_bytes() -> Option<f64> {
-    kibibytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+    let kibibytes = Process::myself().ok()?.status().ok()?.vmrss?;
+    Some(kibibytes as f64 * 1_024.0)
 }
 
-fn kibibytes(status: &str, name: &str) -> Option<f64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-    let number: f64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(number * 1_024.0)
-}
+/// Adds nothing on this system.
+#[cfg(not(target_os = "linux"))]
+pub fn measure_process(_: &mut Exposition) {}
 
-/// The values from `/proc/self/stat`.
-#[derive(Debug, PartialEq)]
-struct Stat {
-    cpu: Duration,
-    threads: f64,
-    /// In seconds since the machine started.
-    started_after: f64,
-}
-
-impl Stat {
-    fn parse(stat: &str) -> Option<Self> {
-        // The program name is in parentheses and may contain any character, also spaces and
-        // parentheses.
-        let (_, rest) = stat.rsplit_once(')')?;
-        let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
-        let number = |index: usize| fields.get(index)?.parse::<f64>().ok();
-        let ticks = number(11)? + number(12)?;
-        Some(Self {
-            cpu: Duration::try_from_secs_f64(ticks / TICKS_PER_SECOND).ok()?,
-            threads: number(17)?,
-            started_after: number(19)? / TICKS_PER_SECOND,
-        })
-    }
-}
-
-fn booted(stat: &str) -> Option<f64> {
-    let line = stat.lines().find_map(|line| line.strip_prefix("btime "))?;
-    line.trim().parse().ok()
-}
-
-fn max_files(limits: &str) -> Option<f64> {
-    let line = limits
-        .lines()
-        .find_map(|line| line.strip_prefix("Max open files"))?;
-    line.split_ascii_whitespace().next()?.parse().ok()
+/// This system does not report it.
+#[cfg(not(target_os = "linux"))]
+#[must_use]
+pub fn resident_bytes() -> Option<f64> {
+    None
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_program_with_any_name_is_measured_correctly() {
-        let stat = "7 (a ) b) R 1 7 7 0 -1 4194304 2 0 0 0 150 50 0 0 20 0 9 0 1200 1 1";
-        let expected = Stat {
-            cpu: Duration::from_secs(2),
-            threads: 9.0,
-            started_after: 12.0,
-        };
-        assert_eq!(Stat::parse(stat), Some(expected));
-        assert_eq!(Stat::parse("nonsense"), None);
-        let limits = "Limit  Soft Limit  Hard Limit  Units\nMax open files            1024                 4096                 files\n";
-        assert_eq!(max_files(limits), Some(1_024.0));
-        assert_eq!(kibibytes("VmRSS:\t  12 kB\n", "VmRSS:"), Some(12_288.0));
-    }
-
-    #[cfg(target_os = "linux")]
     #[test]
     fn all_process_metrics_are_present_on_linux() {
         let mut out = Exposition::default();
@@ -124,6 +79,9 @@ mod tests {
             "process_cpu_seconds_total ",
             "process_start_time_seconds ",
             "process_open_fds ",
+            "process_max_fds ",
+            "process_threads ",
+            "process_virtual_memory_bytes ",
         ] {
             assert!(text.contains(name), "{name} is not in {text}");
         }
