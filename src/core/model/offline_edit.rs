@@ -1,5 +1,13 @@
 //! Offline edits: decides how a node applies them to the data that it holds.
 //!
+//! An edit merges in one of two ways:
+//!
+//! | | `lww_map` | `observed_remove` |
+//! |---|---|---|
+//! | is for | contacts | all other collections |
+//! | reads the client's version as | a causal context | an observation |
+//! | after a removal, an unseen edit | brings back the whole contact | keeps only its own values |
+//!
 //! The client gives every edit an id. A created contact gets a key that follows from this id, and a
 //! count gets an idempotency key from it. Every other edit leaves an `edit_marker`, by which nodes
 //! recognize it when it comes again. If it comes to a node that lacks the marker, it is applied a
@@ -10,29 +18,28 @@
 
 mod duplicates;
 mod edit_marker;
+mod lww_map;
+mod observed_remove;
 mod retries;
 
 use core::fmt;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OfflineWrite, OrMapView,
-    OrMapWrite, Rank, Timestamp, Value as CellValue, VersionVector,
+    CausalContext, Cell, Dot, Entity, FieldKey, OfflineWrite, Rank, Timestamp, VersionVector,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::{
-    CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier, Mutation, map::MapConflicts,
+    CountKey, EntityId, EntityVersion, Frontier, Mutation, collections::collection::Merging,
 };
 pub(crate) use duplicates::Duplicates;
 pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
 pub use edit_marker::{has_edit_marker, writes_of};
+pub use lww_map::{remove, restore_hidden};
 pub use retries::{MAX_EDIT_MARKER_BYTES, apply_once};
 
 /// The longest time that a request is assumed to be on its way. If `not_after` is still earlier,
@@ -185,7 +192,8 @@ pub struct MergeContext<'a> {
     pub edit_time: Timestamp,
     /// The setting `default_region` of the node that received the edit, such as `FR`.
     pub region: Option<&'a str>,
-    /// The fields of a map that the edit must keep: see [`OrMapWrite::protect`].
+    /// The fields of a map that the edit must keep: see
+    /// [`OrMapWrite::protect`](grapevine_crdt::raw::OrMapWrite::protect).
     pub protected: Option<&'a [String]>,
 }
 
@@ -249,58 +257,10 @@ impl OfflineEdit {
         }
         let own = &self.own_writes(entity, context.own);
         let context = MergeContext { own, ..context };
-        let is_other =
-            || own.is_empty() && !self.version.observation.is_of(entity) && is_unknown(self.id);
-        if self.target.collection().rules().is_removed_whole && is_other() {
-            // The entity that the client had read was removed and forgotten. Another one now has
-            // its key.
-            return (Mutation::default(), EditOutcome::Gone);
+        match self.target.collection().rules().merging {
+            Merging::LwwMap => lww_map::apply(self, context),
+            Merging::ObservedRemove => observed_remove::apply(self, context),
         }
-        // A causal context needs all cells. The other collections use the observation instead.
-        let seen = if self.target.collection().rules().is_removed_whole {
-            self.seen(entity, own)
-        } else {
-            CausalContext::default()
-        };
-        let offline = OfflineWrite {
-            entity: context.entity,
-            seen: &seen,
-            frontier: context.forgotten,
-            edit_time: context.edit_time,
-            latest: context.time,
-            mark: self.mark(),
-        };
-        self.operation.decide(self, &offline, context)
-    }
-
-    /// Returns what the client had seen of `entity` when it made the edit. `own` has the writes of
-    /// its earlier edits.
-    fn seen(&self, entity: &Entity, own: &BTreeSet<Dot>) -> CausalContext {
-        let mut seen = self.version.seen(entity);
-        if own.is_empty() {
-            return seen;
-        }
-        // A context that covers a write also covers the earlier writes of its replica, and those
-        // may be somebody else's. Such a write may live on in a later cell.
-        let is_foreign = |dot: &Dot| !seen.covers(*dot) && !own.contains(dot);
-        let carried = entity
-            .cells()
-            .filter(|(_, cell)| is_foreign(&cell.dot))
-            .flat_map(|(key, cell)| self.operation.carried_writes(key, cell));
-        let mut first_unseen = BTreeMap::new();
-        for dot in unseen(entity, &seen).chain(carried).filter(is_foreign) {
-            let first = first_unseen.entry(dot.replica).or_insert(dot);
-            *first = dot.min(*first);
-        }
-        for dot in own {
-            if first_unseen
-                .get(&dot.replica)
-                .is_none_or(|first| dot < first)
-            {
-                seen.insert(*dot);
-            }
-        }
-        seen
     }
 
     /// Returns the version that the client has read once it knows the result. `own` is as in
@@ -314,65 +274,25 @@ impl OfflineEdit {
         outcome: &EditOutcome,
     ) -> EntityVersion {
         let own = &self.own_writes(after, own);
-        let hidden = self.version.hidden.clone();
-        if self.target.collection().rules().is_removed_whole {
-            let seen = self.seen(after, own);
-            let has_seen_all = unseen(after, &seen).next().is_none();
-            return if has_seen_all {
-                EntityVersion::from_entity(after).with_hidden(hidden)
-            } else {
-                self.version.clone()
-            };
-        }
-        let mut observation = self.observation(own);
-        let register = after.field(&FieldKey::Register("value".to_owned()));
-        if matches!(outcome, EditOutcome::Lost(_)) && after.is_visible() {
-            // The result tells the client which value the register has.
-            observation.extend(register.map(|field| field.winner().dot));
-        }
-        // A deleted key has an empty version, but the client's next put must win over its delete.
-        let is_deleted = register.is_some() && !after.is_visible();
-        if !is_deleted && self.version.lacking(vector) == 0 && observation.covers_all(after) {
-            return EntityVersion::from_entity(after).with_hidden(hidden);
-        }
-        observation.truncate();
-        EntityVersion {
-            observation,
-            hidden,
+        match self.target.collection().rules().merging {
+            Merging::LwwMap => lww_map::version_after(self, after, own),
+            Merging::ObservedRemove => {
+                observed_remove::version_after(self, after, own, vector, outcome)
+            }
         }
     }
 
-    /// Returns what the client had read, and the writes of its `own` earlier edits.
-    pub(super) fn observation(&self, own: &BTreeSet<Dot>) -> Observation {
-        let mut observation = self.version.observation.clone();
-        observation.extend(own.iter().copied());
-        observation
-    }
-
-    /// Lets `change` make this edit of a key-value or a map. Returns the cells, and its result.
-    pub(super) fn write<T>(
-        &self,
-        map: &OrMapView<'_>,
-        offline: &OfflineWrite<'_>,
-        context: MergeContext<'_>,
-        change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
-    ) -> (Vec<FieldCell>, T) {
-        let mut observation = self.observation(context.own);
-        let is_behind = self.is_version_trusted && self.version.lacking(context.vector) > 0;
-        let write = map.write(context.dot, context.time, context.time.unix_ms());
-        if !self.is_version_trusted {
-            write.limit_generation(&mut observation);
-        }
-        let hidden = self.hidden_values(context, || {
-            MapConflicts::from_view(map, context.time.unix_ms()).hidden_values()
-        });
-        let mut write = write.offline(&observation, *offline, is_behind);
-        write.keep(&hidden);
-        if let Some(fields) = context.protected {
-            write.protect(fields);
-        }
-        let result = change(&mut write);
-        (write.finish(), result)
+    /// Runs the operation, as a write with the causal context `seen`.
+    fn decide(&self, seen: &CausalContext, context: MergeContext<'_>) -> (Mutation, EditOutcome) {
+        let offline = OfflineWrite {
+            entity: context.entity,
+            seen,
+            frontier: context.forgotten,
+            edit_time: context.edit_time,
+            latest: context.time,
+            mark: self.mark(),
+        };
+        self.operation.decide(self, &offline, context)
     }
 
     /// Returns the mark for the times of the cells that the edit writes.
@@ -380,63 +300,4 @@ impl OfflineEdit {
         let hash = blake3::hash(self.id.as_bytes());
         u16::from_be_bytes([hash.as_bytes()[0], hash.as_bytes()[1]])
     }
-}
-
-/// Returns the dots of the cells that users have written and that `seen` does not cover.
-fn unseen(entity: &Entity, seen: &CausalContext) -> impl Iterator<Item = Dot> {
-    let cancellations = duplicates::cancellations(entity);
-    entity
-        .cells()
-        .filter(|(_, cell)| !cell.is_marker() && !seen.covers(cell.dot))
-        .map(|(_, cell)| cell.dot)
-        .filter(move |dot| !cancellations.contains(dot))
-}
-
-/// Writes all fields of a hidden entity again, in addition to the `cells` of an edit that brings it
-/// back. This replica knows of the deletion, so others may have garbage-collected the hidden
-/// fields. The entity must look the same on every node, whether the node still has them or not.
-pub fn restore_hidden(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
-    for (key, field) in entity.fields() {
-        if key.attribute().is_none() || field.cells().all(|cell| cell.value == CellValue::Tombstone)
-        {
-            continue;
-        }
-        // The deletion had seen these cells.
-        let seen = field.seen();
-        if let Some(written) = cells.iter_mut().find(|cell| cell.field == *key) {
-            written.cell.seen.merge(&seen);
-            continue;
-        }
-        let winner = field.winner();
-        let value = winner.value.clone();
-        cells.push(FieldCell::new(key.clone(), winner.rank, dot, seen, value));
-    }
-}
-
-/// Deletes a visible entity as the write `dot`, and returns the cells and the result. If there are
-/// edits that the client had not seen, the entity stays visible.
-pub fn remove(
-    offline: &OfflineWrite<'_>,
-    dot: Dot,
-    later: &dyn Fn(&str, &Cell) -> WinningEdit,
-) -> (Vec<FieldCell>, EditOutcome) {
-    let Some(removal) = offline.remove(dot) else {
-        return (Vec::new(), EditOutcome::without_version());
-    };
-    let mut after = offline.entity.clone();
-    after.merge_cell(removal.clone());
-    if !after.is_visible() {
-        return (vec![removal], EditOutcome::Applied(Vec::new()));
-    }
-    let removed = after.removed();
-    let unseen = after.cells().filter_map(|(key, cell)| {
-        let name = key.attribute()?;
-        (!removed.covers(cell.dot) && !name.starts_with(DELETION_PREFIX)).then_some((name, cell))
-    });
-    let newest = unseen.max_by_key(|(_, cell)| (cell.rank, cell.dot));
-    let later = newest.map(|(name, cell)| later(name, cell));
-    (
-        vec![removal],
-        EditOutcome::Applied(later.into_iter().collect()),
-    )
 }

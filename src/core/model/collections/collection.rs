@@ -149,6 +149,17 @@ impl fmt::Display for Collection {
     }
 }
 
+/// The two kinds of merging.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Merging {
+    /// Contacts, through [`LwwMapView`](grapevine_crdt::raw::LwwMapView). An entity is removed as
+    /// a whole, and an edit that the remover had not seen brings all of it back.
+    LwwMap,
+    /// All other collections. A write cancels only the writes that its client had observed, so a
+    /// removal leaves just the unseen ones.
+    ObservedRemove,
+}
+
 /// The special rules of a collection.
 #[derive(Debug)]
 #[allow(
@@ -166,10 +177,8 @@ pub struct CollectionRules {
     pub has_references: bool,
     /// Which entities share a partition.
     pub partitioning: Partitioning,
-    /// True if an entity is removed as a whole, as an
-    /// [`LwwMapView`](grapevine_crdt::raw::LwwMapView) is. An edit that the remover had not seen
-    /// brings all of it back.
-    pub is_removed_whole: bool,
+    /// How an edit merges with the writes that its client had not seen.
+    pub(crate) merging: Merging,
     /// Whether several writes together determine what an entity shows.
     pub has_fields: bool,
     /// Whether an edit replaces only what its writer had seen. A peer then needs those writes
@@ -191,7 +200,7 @@ impl CollectionRules {
             is_of_users: true,
             feature: None,
             has_references: false,
-            is_removed_whole: false,
+            merging: Merging::ObservedRemove,
             partitioning: Partitioning::Keys,
             has_fields: false,
             keeps_conflicts: false,
@@ -322,7 +331,7 @@ const FENCES: CollectionRules = CollectionRules {
 const CONTACTS: CollectionRules = CollectionRules {
     feature: Some(FeatureName::Contacts),
     has_references: true,
-    is_removed_whole: true,
+    merging: Merging::LwwMap,
     has_fields: true,
     keeps_conflicts: true,
     ..CollectionRules::user("contacts")

@@ -18,7 +18,7 @@ use grapevine_crdt::raw::{
 };
 
 use super::edit_marker::{dots, duplicated_markers};
-use crate::{Collection, data::register::marker, merged};
+use crate::{Collection, collections::collection::Merging, data::register::marker, merged};
 
 /// The attribute of a contact with a marker for each write that has cancelled stale duplicates.
 const CANCELLATIONS: &str = "duplicates";
@@ -142,7 +142,7 @@ pub fn cancel_duplicates(collection: Collection, entity: &Entity, dot: Dot) -> V
     if duplicates.0.is_empty() {
         return Vec::new();
     }
-    let is_contact = collection.rules().is_removed_whole;
+    let is_contact = collection.rules().merging == Merging::LwwMap;
     let cancellations = cancellations(entity);
     // An edit of a street takes over the town that a colleague has changed on its node. That cell
     // stays as a conflict, unless the later writer had seen the colleague's change too.
