@@ -56,7 +56,9 @@ impl Serve {
         let layers = local_node::with_setup_as_owner(self.settings.layers()?)?;
         let mut config = layers.node()?;
         logging::start(&layers.log()?, "info");
-        layers.warn_of_removed();
+        if let Err(error) = grapevine_config::migrate_setup(&config.setup()) {
+            tracing::warn!(%error, "cannot drop obsolete settings from the setup directory");
+        }
         use_small_pages();
         let mut stop = Stop::catch()?;
         if config.join.is_some() || config.join_file.is_some() {

@@ -1,5 +1,7 @@
 //! The first attempts of a new user either work, or get an error that says what to do.
 
+use grapevine_config::{ConfigError, Layers};
+
 use crate::support::{
     process::{NodeProcess, Start},
     program::{error_message, grapevine, json_of, run, run_on, run_with_input, stdout_of, text_of},
@@ -112,18 +114,29 @@ fn a_seed_without_a_port_has_the_default_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_setting_in_a_file_is_only_a_warning() {
+async fn a_setting_that_0_5_has_saved_is_dropped_from_the_setup_directory() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let setup = directory.path().join("setup");
+    std::fs::create_dir(&setup).expect("the directory can be made");
+    let file = setup.join("settings.toml");
+    let saved = "# Mine\ncompact_at_start = true\ngossip_interval_ms = 500\nweight = 7\n\
+                 pull_interval_ms = 200\n";
+    std::fs::write(&file, saved).expect("the file can be written");
+    let mut start = Start::new("ann", directory.path(), &[]);
+    start.more = vec!["--setup-dir".into(), setup.into()];
+    let _node = NodeProcess::start(start);
+    let migrated = std::fs::read_to_string(file).expect("the file can be read");
+    assert_eq!(migrated, "# Mine\nweight = 7\n");
+}
+
+#[test]
+fn a_setting_of_0_5_in_another_file_or_in_a_variable_is_unknown() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("old.toml");
     std::fs::write(&file, "gossip_interval_ms = 500").expect("the file can be written");
-    let mut start = Start::new("ann", directory.path(), &[]);
-    start.more = vec!["--config".into(), file.into()];
-    let node = NodeProcess::start(start);
-    until("the warning", async || {
-        let log = node.logged();
-        let is_warning =
-            |line: &str| line.contains("was removed") && line.contains("gossip_interval_ms");
-        log.lines().any(is_warning).then_some(()).ok_or(log)
-    })
-    .await;
+    let error = Layers::read(Some(&file), []).expect_err("it is unknown");
+    assert!(matches!(error, ConfigError::Unknown { key, .. } if key == "gossip_interval_ms"));
+    let name = "GRAPEVINE_COMPACT_AT_START";
+    let error = Layers::read(None, [(name.into(), "true".into())]).expect_err("it is unknown");
+    assert!(matches!(error, ConfigError::Unknown { key, .. } if key == name));
 }

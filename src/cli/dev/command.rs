@@ -60,7 +60,6 @@ impl Dev {
         check(options)?;
         let (_, log) = options.config(0)?;
         logging::start(&log, "warn");
-        options.settings.layers()?.warn_of_removed();
         let mut stop = Stop::catch()?;
         use_small_pages();
         let listener = match TcpListener::bind(options.playground_address()).await {

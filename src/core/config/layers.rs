@@ -21,6 +21,7 @@ use super::{
     memory::default_cache_mib,
     setting::text_of,
     setup::MAX_FILE_BYTES,
+    v0_5,
 };
 
 /// The prefix of all environment variables of this program.
@@ -39,9 +40,6 @@ const CLIENT_VARIABLES: [&str; 7] = [
     "GRAPEVINE_FENCING_TOKEN",
     "GRAPEVINE_SESSION",
 ];
-
-/// Settings that 0.5.0 had. In a file or a variable, they do not stop a node.
-const REMOVED: [&str; 3] = ["compact_at_start", "gossip_interval_ms", "pull_interval_ms"];
 
 /// All settings.
 pub static SETTINGS: LazyLock<Vec<Setting>> =
@@ -68,8 +66,6 @@ pub struct Layers {
     given: BTreeMap<&'static str, SourcedValue>,
     /// The secrets in the environment variable.
     secrets: Option<Secrets>,
-    /// The names of the given settings that no longer exist.
-    removed: Vec<String>,
 }
 
 impl Layers {
@@ -93,8 +89,6 @@ impl Layers {
                 let text = value.to_str().ok_or(SecretError::Shape);
                 let secrets = text.and_then(Secrets::parse);
                 layers.secrets = Some(secrets.map_err(ConfigError::SecretVariable)?);
-            } else if REMOVED.contains(&name[PREFIX.len()..].to_lowercase().as_str()) {
-                layers.removed.push(name);
             } else if name != FILE_VARIABLE && !CLIENT_VARIABLES.contains(&name.as_str()) {
                 layers.variable(name, &value)?;
             }
@@ -113,7 +107,7 @@ impl Layers {
     pub fn find_setup(&mut self) -> Result<Option<SetupDir>, ConfigError> {
         if self.path("data").is_none() && self.path("setup_dir").is_none() {
             if let Some(file) = machine::system_settings() {
-                self.add_defaults_from(&file)?;
+                self.add_defaults_from(&file, read_table(&file)?)?;
             } else if let Some(path) = machine::user_setup() {
                 self.add_default("setup_dir", path);
             }
@@ -131,7 +125,9 @@ impl Layers {
     pub fn with_setup(mut self) -> Result<Self, ConfigError> {
         if let Some(setup) = self.find_setup()? {
             if setup.settings().exists() {
-                self.add_defaults_from(&setup.settings())?;
+                let mut table = read_table(&setup.settings())?;
+                v0_5::convert(&mut table);
+                self.add_defaults_from(&setup.settings(), table)?;
             }
             for (key, path, is_needed) in [
                 (
@@ -184,9 +180,13 @@ impl Layers {
         });
     }
 
-    fn add_defaults_from(&mut self, file: &Path) -> Result<(), ConfigError> {
-        let defaults = Self::read(Some(file), [])?;
-        self.removed.extend(defaults.removed);
+    fn add_defaults_from(
+        &mut self,
+        file: &Path,
+        table: Map<String, Value>,
+    ) -> Result<(), ConfigError> {
+        let mut defaults = Self::default();
+        defaults.table(table, &Origin::File(file.to_owned()))?;
         for (key, value) in defaults.given {
             self.given.entry(key).or_insert(value);
         }
@@ -225,16 +225,6 @@ impl Layers {
         config.read_credential()?;
         config.check_together()?;
         Ok(config)
-    }
-
-    /// Logs a warning for each given setting that no longer exists.
-    pub fn warn_of_removed(&self) {
-        for setting in &self.removed {
-            tracing::warn!(
-                setting,
-                "this setting was removed and has no effect; delete it"
-            );
-        }
     }
 
     /// Returns the checked settings of the log.
@@ -297,10 +287,6 @@ impl Layers {
 
     fn table(&mut self, table: Map<String, Value>, origin: &Origin) -> Result<(), ConfigError> {
         for (key, value) in table {
-            if REMOVED.contains(&key.as_str()) {
-                self.removed.push(key);
-                continue;
-            }
             let text = text_of(&value);
             let setting = find(&key, &text, origin, |setting| setting.key.to_owned())?;
             let values = file_values(setting, &value);

@@ -33,6 +33,8 @@ mod memory;
 mod node_config;
 mod setting;
 mod setup;
+#[cfg(feature = "clap")]
+mod v0_5;
 
 pub use allowed::{MAX_LIST_VALUES, parse_name, parse_seed, resolve_address};
 pub use error::{ConfigError, Origin};
@@ -42,3 +44,5 @@ pub use log_config::{LogConfig, LogFormat};
 pub use node_config::{AuditLog, LinkKind, NodeConfig};
 pub use setting::Setting;
 pub use setup::{SettingValues, SetupDir};
+#[cfg(feature = "clap")]
+pub use v0_5::migrate_setup;
