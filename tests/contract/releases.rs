@@ -1,4 +1,4 @@
-//! This build opens the files of every release in `tests/data/releases`, and serves their clients.
+//! This build opens the files of every release in `tests/data/releases`.
 //!
 //! `tests/system/record_fixtures.py` makes a release's folder.
 //!
@@ -28,7 +28,7 @@ use grapevine_util::{clock::WallClock, codec};
 use redb::{Database, TableDefinition};
 use reqwest::{Client, Method};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use crate::support::{
@@ -83,6 +83,22 @@ fn convert_conflict_ids(check: &mut Check) {
         let id = conflict["id"].as_str().expect("a conflict has an id");
         conflict["id"] = [&id[..24], &hash[24..]].concat().into();
     }
+}
+
+/// A copy of 0.5.0 has stored the removal from a set in other words. The client converts it in this
+/// way, as `clients/javascript/tests/releases.test.js` shows.
+fn convert_edits(check: &mut Check) {
+    if check.path != "/v1/merge" {
+        return;
+    }
+    let mut request: Value = serde_json::from_str(&check.body).expect("the body is JSON");
+    for edit in request["edits"].as_array_mut().expect("it has edits") {
+        if let Some(member) = edit.as_object_mut().and_then(|edit| edit.remove("member")) {
+            edit["op"] = "patch".into();
+            edit["patch"] = json!({"remove": [member]});
+        }
+    }
+    check.body = request.to_string();
 }
 
 fn remove_hidden_values(json: &mut Value) {
@@ -175,6 +191,7 @@ impl Fixture {
             if release.ends_with("0.5.0") {
                 for check in &mut recording.checks {
                     convert_conflict_ids(check);
+                    convert_edits(check);
                     check.has_old_versions = true;
                 }
             }

@@ -257,7 +257,6 @@ export interface Schemas {
   Page_TopicSettings: Page_TopicSettings;
   Page_Value: Page_Value;
   PartitionSize: PartitionSize;
-  PathWrite: PathWrite;
   Phone: Phone;
   PhoneBody: PhoneBody;
   Photo: Photo;
@@ -1502,10 +1501,6 @@ export interface EmailBody {
  * The writes to an entity that a node has. It shows which of two values is newer.
  */
 export interface EntityClock {
-  /**
-   * In `maps`, from a node that is behind: the writes to each value.
-   */
-  paths?: PathWrite[];
   /**
    * In `kv`: the time of the value or the deletion, in milliseconds since 1970.
    */
@@ -3016,23 +3011,6 @@ export interface PartitionSize {
    * The number of the partition.
    */
   partition: number;
-}
-/**
- * A write that has set or removed one value of a map.
- */
-export interface PathWrite {
-  /**
-   * The field, and the names that lead from it to a nested value.
-   */
-  path: string[];
-  /**
-   * The number of the write.
-   */
-  seq: number;
-  /**
-   * The writer, as in `writes`.
-   */
-  writer: string;
 }
 /**
  * A phone number of a contact.

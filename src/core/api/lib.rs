@@ -70,7 +70,7 @@ pub use data::leases::{
     AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,
     UnbindBody, UnbindReport, Voter, Voters, VotersBody,
 };
-pub use data::live::{Change, ChangesPage, EntityClock, FolderAccess, PathWrite};
+pub use data::live::{Change, ChangesPage, EntityClock, FolderAccess};
 pub use data::maps::{FieldNumber, MapEntry, MapPage};
 pub use data::offline::{
     EditBody, EditOptions, MergeBody, MergeResult, MergeResults, VERSION_HEADER, WinningEdit,

@@ -9,4 +9,3 @@ pub(crate) mod edit_ids;
 pub(crate) mod parse;
 pub(crate) mod signer;
 pub(crate) mod transaction;
-pub(crate) mod v0_5;

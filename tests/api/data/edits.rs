@@ -315,46 +315,28 @@ async fn a_put_without_a_version_does_not_undo_a_later_deletion() {
 }
 
 #[tokio::test]
-async fn the_words_of_a_local_copy_of_0_5_keep_their_meaning() {
+async fn an_edit_in_the_words_of_0_5_is_rejected_and_changes_nothing() {
     let node = TestNode::start_api().await;
     let set = json!({"op": "put", "members": ["a", "b"]});
-    let members = |members: &[&str]| json!({"items": members, "next": null});
-    for (collection, before, edit, expected) in [
+    for (collection, before, edit) in [
         (
             "maps",
             json!({"op": "put", "fields": {"a": 1}}),
             json!({"op": "remove"}),
-            Value::Null,
-        ),
-        (
-            "contacts",
-            json!({"op": "put", "contact": {"name": "Ada"}}),
-            json!({"op": "remove"}),
-            Value::Null,
         ),
         (
             "counters",
             json!({"op": "increment"}),
             json!({"op": "decrement", "by": 3}),
-            json!({"value": -2}),
         ),
-        (
-            "sets",
-            set.clone(),
-            json!({"op": "add", "member": "c"}),
-            members(&["a", "b", "c"]),
-        ),
-        (
-            "sets",
-            set,
-            json!({"op": "remove", "member": "a"}),
-            members(&["b"]),
-        ),
+        ("sets", set, json!({"op": "remove", "member": "a"})),
     ] {
         let item = Item::new(&node, collection);
         assert!(item.write(before).await);
-        item.edit(edit, &item.version().await, 0).await;
-        assert_eq!(item.value().await, expected);
+        let value = item.value().await;
+        let result = item.edit(edit, &item.version().await, 0).await;
+        assert_eq!(result["status"], "rejected", "{result}");
+        assert_eq!(item.value().await, value);
     }
 }
 

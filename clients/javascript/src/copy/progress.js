@@ -155,7 +155,6 @@ export async function storePage(tables, scope, progress, page, setAside) {
     const { value, clock } = state;
     if (filter && awaited && value && (!ours.value || filter.excludes(ours)))
       hasDoubtfulRows = true;
-    delete clock?.paths;
     deleted.delete(key);
     if (value) putRow({ collection, key, value, clock, round: (awaited && ours.round) || round });
     else {

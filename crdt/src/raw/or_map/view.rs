@@ -18,7 +18,7 @@ use super::{
     slot::{Run, Slot},
     summary::{Chunk, GenerationSum},
 };
-use crate::raw::{Cell, Dot, Entity, Field, FieldKey, Origin, Timestamp, VersionVector};
+use crate::raw::{Cell, Entity, Field, FieldKey, Origin, Timestamp, VersionVector};
 
 static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 
@@ -310,12 +310,6 @@ impl<'a> OrMapView<'a> {
         self.entries_of(name)
             .iter()
             .filter(move |entry| entry.is_live(now_ms))
-    }
-
-    /// Returns each stored write that has set or removed a value, with the path of that value.
-    pub fn path_writes(&self) -> impl Iterator<Item = (Path<'a>, Dot)> {
-        let cells = self.entity.cells();
-        cells.filter_map(|(key, cell)| Some((value_path(key)?, cell.dot)))
     }
 
     /// Returns the fields of a map with writes that `known` lacks. Returns `None` if such a write

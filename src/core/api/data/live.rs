@@ -74,20 +74,6 @@ pub struct EntityClock {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub time_ms: Option<u64>,
-    /// In `maps`, from a node that is behind: the writes to each value.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub paths: Vec<PathWrite>,
-}
-
-/// A write that has set or removed one value of a map.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PathWrite {
-    /// The field, and the names that lead from it to a nested value.
-    pub path: Vec<String>,
-    /// The writer, as in `writes`.
-    pub writer: String,
-    /// The number of the write.
-    pub seq: u64,
 }
 
 impl<V> Change<V> {

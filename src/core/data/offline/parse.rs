@@ -14,7 +14,6 @@ use uuid::Uuid;
 
 use crate::{
     Features, ServiceError,
-    offline::v0_5,
     write::grammar::{check_all_used, check_schema, read, unknown},
 };
 
@@ -39,11 +38,8 @@ pub fn count_edit_targets(edit: &Value) -> usize {
 /// Reads an edit. Returns one part for each entity, with the JSON from which a replica reads it.
 pub fn read_parts(
     features: &Features,
-    mut json: Value,
+    json: Value,
 ) -> Result<Vec<(OfflineEdit, Value)>, ServiceError> {
-    if let Some(write) = json.as_object_mut() {
-        v0_5::translate(write);
-    }
     // This checks the whole edit, also if it returns only the first member of a set.
     let first = features.read_client_edit(&json)?;
     if count_edit_targets(&json) == 1 {

@@ -2,16 +2,12 @@
 //!
 //! A version cannot do that: it names only visible writes, and deletions and counters have none.
 
-use grapevine_api::{EntityClock, PathWrite};
-use grapevine_crdt::raw::{Entity, FieldKey, OrMapView, Origin};
+use grapevine_api::EntityClock;
+use grapevine_crdt::raw::{Entity, FieldKey, Origin};
 use grapevine_model::Collection;
 
-/// Returns the clock of `entity`. Only a node that `is_behind` lists the paths of a map.
-pub(super) fn entity_clock(
-    collection: Collection,
-    entity: &Entity,
-    is_behind: bool,
-) -> EntityClock {
+/// Returns the clock of `entity`.
+pub(super) fn entity_clock(collection: Collection, entity: &Entity) -> EntityClock {
     let mut dots = entity.last_dots();
     let mut clock = EntityClock::default();
     for (key, cell) in entity.cells() {
@@ -23,16 +19,6 @@ pub(super) fn entity_clock(
     for dot in dots.iter() {
         let writer = Origin::from(dot.replica).to_string();
         clock.writes.insert(writer, dot.seq.get());
-    }
-    if collection == Collection::Maps && is_behind {
-        let map = OrMapView::new(entity);
-        for (path, dot) in map.path_writes() {
-            clock.paths.push(PathWrite {
-                path: path.names().map(str::to_owned).collect(),
-                writer: Origin::from(dot.replica).to_string(),
-                seq: dot.seq.get(),
-            });
-        }
     }
     clock
 }

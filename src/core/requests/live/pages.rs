@@ -139,7 +139,6 @@ impl ChangeReads {
             max_value_bytes: request.max_value_bytes,
             is_single_key: request.key.is_some(),
             has_clocks: awaited.is_some(),
-            is_behind,
             // The missing writes may be those that make a map match.
             lists_left: !is_behind && (request.lists_left || !is_first),
         });
@@ -215,7 +214,6 @@ const fn may_be_too_large(stored_bytes: usize) -> bool {
     stored_bytes > MAX_ITEM_BYTES / MAX_EXPANSION
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 struct PageRenderer {
     changes: ChangeRenderer,
     filter: Filter,
@@ -223,7 +221,6 @@ struct PageRenderer {
     max_value_bytes: Option<usize>,
     is_single_key: bool,
     has_clocks: bool,
-    is_behind: bool,
     lists_left: bool,
 }
 
@@ -257,7 +254,7 @@ impl PageRenderer {
                 item.value = item.value.filter(|json| json.get().len() <= max_bytes);
             }
             if self.has_clocks {
-                let clock = entity_clock(id.collection(), entity, self.is_behind);
+                let clock = entity_clock(id.collection(), entity);
                 item.clock = Some(Box::new(clock));
             }
             bytes += if item.left {

@@ -317,11 +317,7 @@ export class Uploader {
       },
       "relaxed",
     );
-    // A node of version 0.6 does not know this option.
-    const final = results.some(({ why }) => why?.startsWith("own_since is not a known field"))
-      ? await this.#merge(request.map(({ own_since, ...edit }) => edit))
-      : results;
-    return attempts > 1 ? final.map((result) => ({ ...result, isRepeat: true })) : final;
+    return attempts > 1 ? results.map((result) => ({ ...result, isRepeat: true })) : results;
   }
 }
 
