@@ -15,7 +15,7 @@ use grapevine_model::{
 };
 use grapevine_store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta};
 use grapevine_sync::{
-    Message, PROTOCOL_VERSION, PeerInfo,
+    Message, PeerInfo,
     engine::{Engine, EngineCommand, EngineConfig, Event, Now, PullRequest, Request, Ticket, View},
 };
 use grapevine_util::codec;
@@ -145,7 +145,6 @@ impl Pair {
         for number in 0..2 {
             let peer = &self.nodes[1 - number];
             let info = PeerInfo {
-                version: PROTOCOL_VERSION,
                 cluster: "bench".to_owned(),
                 name: "peer".to_owned(),
                 replica: peer.replica,

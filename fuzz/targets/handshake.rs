@@ -3,7 +3,7 @@
 
 use grapevine_cluster::transport::{Connection, Role, admit};
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_sync::VersionRange;
+use grapevine_sync::PROTOCOL_VERSION;
 use tokio::io::AsyncReadExt as _;
 
 pub(super) fn run(bytes: &[u8]) {
@@ -20,14 +20,8 @@ pub(super) fn run(bytes: &[u8]) {
                 remote: "fuzz".to_owned(),
             };
             runtime.block_on(async {
-                let admitted = admit(
-                    connection,
-                    role,
-                    &keyring,
-                    "grapevine",
-                    VersionRange::SUPPORTED,
-                )
-                .await;
+                let admitted =
+                    admit(connection, role, &keyring, "grapevine", PROTOCOL_VERSION).await;
                 if let Ok(mut admitted) = admitted {
                     let mut rest = Vec::new();
                     let _garbage = admitted.connection.reading.read_to_end(&mut rest).await;

@@ -8,7 +8,7 @@ use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{PartitionId, PartitionState, PartitionSummary, Root};
 use grapevine_store::{MemoryRows, State, WriteBatch};
 use grapevine_sync::{
-    Message, PROTOCOL_VERSION, PeerInfo,
+    Message, PeerInfo,
     engine::{Engine, EngineCommand, EngineConfig, Event, Now, View, check_hello},
 };
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
@@ -47,7 +47,7 @@ pub(super) fn run(bytes: &[u8]) {
     let mut events = vec![Event::PeerUp(info(PEER))];
     let messages = messages(bytes.to_vec());
     let received = messages.into_iter().filter_map(|message| match message {
-        Message::Hello(theirs) => {
+        Message::Hello(theirs, _) => {
             let _refused = check_hello(&info(US), &theirs, MAX_SKEW_MS);
             None
         }
@@ -99,7 +99,6 @@ pub(super) fn run(bytes: &[u8]) {
 
 fn info(replica: ReplicaId) -> PeerInfo {
     PeerInfo {
-        version: PROTOCOL_VERSION,
         cluster: "grapevine".to_owned(),
         name: "peer".to_owned(),
         replica,

@@ -24,7 +24,7 @@ use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_store::WalEntry;
 use grapevine_sync::{
     CompactDelta, CompactFrontier, DeltaRequest, EncodingHints, Message, PROTOCOL_VERSION, PageId,
-    PeerInfo, VersionRange,
+    PeerInfo,
 };
 use grapevine_util::codec;
 use tokio::{
@@ -173,20 +173,22 @@ async fn write_the_seeds() {
         "open",
         [*b"GRPV", [PROTOCOL_VERSION, PROTOCOL_VERSION, 0, 0]].concat(),
     );
-    let hello = Message::Hello(PeerInfo {
-        version: PROTOCOL_VERSION,
-        cluster: "grapevine".to_owned(),
-        name: "ann".to_owned(),
-        replica: PEER,
-        store: uuid::Uuid::nil(),
-        http: "127.0.0.1:7000".to_owned(),
-        peer: "127.0.0.1:7001".to_owned(),
-        is_leaf: false,
-        is_time_source: false,
-        ephemeral: false,
-        unix_ms: TIME.unix_ms(),
-        clock: TIME,
-    });
+    let hello = Message::Hello(
+        PeerInfo {
+            cluster: "grapevine".to_owned(),
+            name: "ann".to_owned(),
+            replica: PEER,
+            store: uuid::Uuid::nil(),
+            http: "127.0.0.1:7000".to_owned(),
+            peer: "127.0.0.1:7001".to_owned(),
+            is_leaf: false,
+            is_time_source: false,
+            ephemeral: false,
+            unix_ms: TIME.unix_ms(),
+            clock: TIME,
+        },
+        Vec::new(),
+    );
     let entities = vec![cells("key", 1)];
     let partition = entities[0].id.partition();
     let vector: VersionVector = [(PEER, Seq::new(1))].into_iter().collect();
@@ -303,7 +305,7 @@ async fn the_seeds_are_valid_input() {
             Role::Accepted,
             &keyring,
             "grapevine",
-            VersionRange::SUPPORTED,
+            PROTOCOL_VERSION,
         )
         .await;
         admitted.unwrap_or_else(|error| panic!("{name}: {error}"));

@@ -14,7 +14,7 @@ use std::{
 
 use grapevine_cluster::transport::{Connection, Role, admit};
 use grapevine_secret::Keyring;
-use grapevine_sync::VersionRange;
+use grapevine_sync::PROTOCOL_VERSION;
 
 use crate::{
     releases::{entries, unpack_folder},
@@ -102,8 +102,8 @@ fn every_command_refuses_an_old_backup_or_bundle() {
 
 #[tokio::test]
 async fn an_old_peer_is_refused_with_its_protocol_version() {
-    // Those of 0.2.0, 0.3.0 and 0.4.0.
-    for version in [9, 13, 14] {
+    // Those of 0.2.0, 0.3.0, 0.4.0 and 0.7.0.
+    for version in [9, 13, 14, 16] {
         let preface = [*b"GRPV", [version, version, 0, 0]].concat();
         let connection = Connection {
             reading: Box::new(Cursor::new(preface)),
@@ -111,11 +111,17 @@ async fn an_old_peer_is_refused_with_its_protocol_version() {
             remote: "old".to_owned(),
         };
         let keyring = Keyring::without_secret();
-        let versions = VersionRange::SUPPORTED;
-        let Err(error) = admit(connection, Role::Accepted, &keyring, "home", versions).await else {
+        let admitted = admit(
+            connection,
+            Role::Accepted,
+            &keyring,
+            "home",
+            PROTOCOL_VERSION,
+        );
+        let Err(error) = admitted.await else {
             panic!("version {version} is admitted");
         };
-        let reason = format!("it speaks protocol versions {version} to {version}");
+        let reason = format!("it speaks protocol version {version},");
         assert!(error.to_string().contains(&reason), "{error}");
     }
 }

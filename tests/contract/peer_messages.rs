@@ -74,7 +74,6 @@ fn messages() -> Vec<Message> {
         cells: cells.clone(),
     }];
     let info = PeerInfo {
-        version: 9,
         cluster: "c".to_owned(),
         name: "n".to_owned(),
         replica,
@@ -142,7 +141,7 @@ fn messages() -> Vec<Message> {
         shards: Some(from_fields(&(status, vec![(23_u128, 24_u64, true)]))),
     };
     vec![
-        Message::Hello(info.clone()),
+        Message::Hello(info.clone(), vec!["p/".to_owned()]),
         Message::Probe { root },
         Message::InSync { root },
         Message::Summaries {
@@ -206,7 +205,7 @@ fn messages() -> Vec<Message> {
         Message::Gossip {
             message: "g".into(),
         },
-        Message::CallHello(info.clone(), EndpointId::Replicas),
+        Message::CallHello(info, EndpointId::Replicas),
         Message::Call {
             message: "c".into(),
         },
@@ -247,7 +246,6 @@ fn messages() -> Vec<Message> {
             digest: 2,
             unclaimed_hash: Some(3),
         }),
-        Message::ScopeHello(info, vec!["p/".to_owned()]),
     ]
 }
 

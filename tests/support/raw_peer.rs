@@ -9,7 +9,7 @@ use grapevine_cluster::transport::{
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::LeafId;
 use grapevine_secret::Keyring;
-use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo, VersionRange};
+use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -32,7 +32,8 @@ impl RawPeer {
 
     /// Connects with the keys of `keyring`.
     pub async fn connect_with(node: &TestNode, name: &str, number: u8, keyring: &Keyring) -> Self {
-        Self::introduce(node, name, number, keyring, Message::Hello).await
+        let hello = |info| Message::Hello(info, Vec::new());
+        Self::introduce(node, name, number, keyring, hello).await
     }
 
     /// Connects, and sends the message that `hello` makes of a valid introduction.
@@ -44,7 +45,7 @@ impl RawPeer {
         hello: impl FnOnce(PeerInfo) -> Message,
     ) -> Self {
         let mut raw_peer = Self::open(node, keyring).await;
-        let Some(Message::Hello(theirs)) = raw_peer.next().await else {
+        let Some(Message::Hello(theirs, _)) = raw_peer.next().await else {
             panic!("a node sends a hello first");
         };
         raw_peer.replica_of_node = theirs.replica;
@@ -53,7 +54,6 @@ impl RawPeer {
             .leaf()
             .map(|_| LeafId::new(name).mint(Uuid::from_bytes([number; 16]), false));
         raw_peer.say(&hello(PeerInfo {
-            version: PROTOCOL_VERSION,
             name: name.to_owned(),
             replica: leaf_id.map_or(replica(number), |id| ReplicaId::from_bytes(id.into_bytes())),
             store: leaf_id.unwrap_or_default(),
@@ -112,7 +112,7 @@ pub async fn admitted(node: &TestNode, keyring: &Keyring) -> Connection {
         role,
         keyring,
         &cluster_of(node),
-        VersionRange::SUPPORTED,
+        PROTOCOL_VERSION,
     )
     .await;
     admitted.expect("the node accepts the secret").connection

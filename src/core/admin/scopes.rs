@@ -3,13 +3,10 @@
 use std::collections::BTreeMap;
 
 use grapevine_api::{LeafScope, ScopeBody, WritePrefixesBody, WritePrefixesReport};
-use grapevine_cluster::{
-    Route, name_list,
-    registry::{InvitationState, PrefixAddition, RegistryError, WritePrefixes},
-};
+use grapevine_cluster::registry::{InvitationState, PrefixAddition, RegistryError, WritePrefixes};
 use grapevine_config::parse_name;
 use grapevine_data::{Caller, ServiceError};
-use grapevine_model::{Collection, EntityId, Grant, LeafId, Limit, Role, ScopePrefixes};
+use grapevine_model::{Collection, EntityId, Grant, Limit, Role, ScopePrefixes};
 use grapevine_store::{StoreError, run_blocking};
 
 use crate::{
@@ -49,7 +46,6 @@ impl Invitations {
             return Err(ServiceError::invalid("leaf", "give either `leaf` or `all`"));
         }
         let prefixes = read_prefixes(Vec::new(), body.write)?;
-        self.require_upgrade(body.leaf.as_deref()).await?;
         let _writing = self.local.begin_writing()?;
         let id = EntityId::new(Collection::Members, body.leaf.as_deref().unwrap_or("*"))?;
         let request = WritePrefixes {
@@ -83,27 +79,6 @@ impl Invitations {
             invitations: self.invitations_without(&prefixes).await?,
             warnings: prefix_warnings(&prefixes).collect(),
         })
-    }
-
-    /// Fails if a hub, or a leaf that gets the prefixes, would ignore them.
-    async fn require_upgrade(&self, leaf: Option<&str>) -> Result<(), ServiceError> {
-        let members = self.local.cluster.known_members().await;
-        let old = members.iter().filter(|member| {
-            let is_chosen =
-                LeafId::is_scoped(member.replica) && leaf.is_none_or(|name| name == member.name);
-            (!member.leaf || is_chosen)
-                && member.route != Route::Local
-                && !member.features.knows_added_prefixes()
-        });
-        let names: Vec<&str> = old.map(|member| member.name.as_str()).collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        let detail = format!(
-            "0.6.0 cannot add write prefixes; first upgrade these nodes, and let them sync: {}",
-            name_list(&names)
-        );
-        Err(ServiceError::conflict(None, detail))
     }
 
     /// Returns the open invitations that give a new name a scope without `prefixes`.

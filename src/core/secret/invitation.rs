@@ -39,10 +39,10 @@ pub struct Invitation {
     /// The only part that must stay confidential.
     pub secret: InvitationSecret,
     /// The write prefixes of a leaf with a scope; `None` for any other node.
-    #[serde(skip_serializing, deserialize_with = "encoding::last_field")]
+    #[serde(deserialize_with = "encoding::last_field")]
     pub write_prefixes: Option<Vec<String>>,
     /// True if the node looks for hubs on the local network too, now and after the join.
-    #[serde(skip_serializing, deserialize_with = "encoding::last_field")]
+    #[serde(deserialize_with = "encoding::last_field")]
     pub discover: bool,
 }
 
@@ -93,12 +93,7 @@ impl Invitation {
     /// Returns the text form, which includes the secret.
     #[must_use]
     pub fn reveal(&self) -> Zeroizing<String> {
-        // The text ends after the last field that it needs, so that older programs can read it.
-        match (&self.write_prefixes, self.discover) {
-            (None, false) => encoding::encode(INVITATION_PREFIX, self),
-            (prefixes, false) => encoding::encode(INVITATION_PREFIX, &(self, prefixes)),
-            (prefixes, true) => encoding::encode(INVITATION_PREFIX, &(self, prefixes, true)),
-        }
+        encoding::encode(INVITATION_PREFIX, self)
     }
 }
 
@@ -141,6 +136,29 @@ mod tests {
                 assert_eq!(Invitation::parse(&invitation.reveal()), Ok(invitation));
             }
         }
+    }
+
+    #[test]
+    fn a_text_that_ends_before_the_optional_fields_is_read() {
+        let Invitation {
+            kind,
+            cluster,
+            name,
+            seeds,
+            hub_key,
+            secret,
+            ..
+        } = invitation();
+        let start = (kind, cluster, name, seeds, hub_key, secret);
+        let text = encoding::encode(INVITATION_PREFIX, &start);
+        assert_eq!(Invitation::parse(&text), Ok(invitation()));
+        let write_prefixes = Some(vec!["shops/".to_owned()]);
+        let text = encoding::encode(INVITATION_PREFIX, &(start, &write_prefixes));
+        let scoped = Invitation {
+            write_prefixes,
+            ..invitation()
+        };
+        assert_eq!(Invitation::parse(&text), Ok(scoped));
     }
 
     #[test]

@@ -10,14 +10,12 @@ mod fitness;
 mod messages;
 mod report;
 mod shard_report;
-mod versions;
 
 pub use fitness::HubFitness;
 pub use messages::{
     CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, EndpointId,
-    LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PageId, PeerInfo,
-    ScopeDigest,
+    LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION, PageId,
+    PeerInfo, ScopeDigest,
 };
 pub use report::{CompactCut, MAX_REPORTED, Report, ReportKind, StableCut};
 pub use shard_report::{ShardReport, ShardStatus};
-pub use versions::{PROTOCOL_VERSION, VersionRange};

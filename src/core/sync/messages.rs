@@ -18,6 +18,12 @@ use uuid::Uuid;
 
 use crate::{HubFitness, Report, StableCut};
 
+/// The version of the protocol between peers. A node speaks only this one.
+///
+/// The encoding has no optional fields. So after a release, every change of a message or of a call
+/// needs a new version.
+pub const PROTOCOL_VERSION: u8 = 17;
+
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by
 /// the store's `MAX_MERGED_BYTES`.
@@ -33,8 +39,6 @@ pub const MAX_LARGE_FRAMES_BYTES: usize = 2 * MAX_FRAME_BYTES;
 /// How a node introduces itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerInfo {
-    /// The protocol version that both sides have agreed on for this connection.
-    pub version: u8,
     /// The name of its cluster. Peers of another cluster are refused.
     pub cluster: String,
     /// The name of the node.
@@ -204,7 +208,9 @@ impl ScopeDigest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
     /// Introduces the sender. It is the first message in each direction.
-    Hello(PeerInfo),
+    /// A scoped leaf also lists the write prefixes that were added to its scope. A hub that lacks
+    /// one refuses the leaf.
+    Hello(PeerInfo, Vec<String>),
     /// Asks whether the receiver has the same root digest. Answered by [`Self::InSync`] or
     /// [`Self::Summaries`].
     Probe {
@@ -380,9 +386,6 @@ pub enum Message {
     DigestRequest(PartitionId),
     /// The response of its hub.
     Digest(ScopeDigest),
-    /// The [`Self::Hello`] of a scoped leaf, with the write prefixes that were added to its scope.
-    /// A hub that lacks one refuses the leaf. So does 0.6.0, which cannot decode this message.
-    ScopeHello(PeerInfo, Vec<String>),
 }
 
 /// The endpoint that serves the calls on a connection.

@@ -7,7 +7,7 @@ use grapevine_cluster::transport::{Frame, Link, LinkConfig};
 use grapevine_crdt::raw::{CausalContext, Seq, Timestamp};
 use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSummary, Root};
 use grapevine_secret::Keyring;
-use grapevine_sync::{MAX_FRAME_BYTES, Message, PROTOCOL_VERSION, PeerInfo};
+use grapevine_sync::{MAX_FRAME_BYTES, Message, PeerInfo};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpStream, UdpSocket},
@@ -115,7 +115,6 @@ async fn a_second_hello_ends_the_link() {
         panic!("a new peer is probed");
     };
     let hello = PeerInfo {
-        version: PROTOCOL_VERSION,
         cluster: cluster_of(&ann),
         name: "eve".to_owned(),
         replica: replica(8),
@@ -128,7 +127,7 @@ async fn a_second_hello_ends_the_link() {
         unix_ms: 0,
         clock: Timestamp::ZERO,
     };
-    eve.say(&Message::Hello(hello));
+    eve.say(&Message::Hello(hello, Vec::new()));
     while eve.next().await.is_some() {}
     sees_alive(&ann, &["ann"]).await;
     ann.shutdown().await;
@@ -145,7 +144,6 @@ async fn a_peer_whose_clock_is_far_off_is_refused() {
         std::sync::Arc::default(),
     );
     let hello = PeerInfo {
-        version: PROTOCOL_VERSION,
         cluster: cluster_of(&ann),
         name: "eve".to_owned(),
         replica: replica(7),
@@ -158,12 +156,12 @@ async fn a_peer_whose_clock_is_far_off_is_refused() {
         unix_ms: 1_000,
         clock: Timestamp::ZERO,
     };
-    let frame = Frame::encode(&Message::Hello(hello)).expect("the message is small");
+    let frame = Frame::encode(&Message::Hello(hello, Vec::new())).expect("the message is small");
     assert!(link.sender.send_control(frame));
     while let Ok(Ok(Some(received))) = timeout(DEADLINE, link.receiver.receive()).await {
         assert!(matches!(
             received.message,
-            Message::Hello(_) | Message::Refused(_)
+            Message::Hello(..) | Message::Refused(_)
         ));
     }
     eventually("the peer is refused", async || {

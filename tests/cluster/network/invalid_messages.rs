@@ -258,12 +258,12 @@ async fn a_frame_over_the_limit_ends_the_link_of_a_known_peer() {
     let length = hello.read_u32().await.expect("a hello");
     let mut body = vec![0; length as usize];
     hello.read_exact(&mut body).await.expect("a hello");
-    let Ok(Message::Hello(mut info)) = grapevine_util::codec::decode(&body) else {
+    let Ok(Message::Hello(mut info, _)) = grapevine_util::codec::decode(&body) else {
         panic!("a node sends a hello first");
     };
     info.replica = replica(7);
     info.name = "eve".to_owned();
-    let greeting = grapevine_cluster::transport::Frame::encode(&Message::Hello(info));
+    let greeting = grapevine_cluster::transport::Frame::encode(&Message::Hello(info, Vec::new()));
     let greeting = greeting.expect("the message is small");
     hello
         .write_all(greeting.bytes())

@@ -38,7 +38,7 @@ async fn the_key_decides_the_name_the_kind_and_the_ids_of_a_peer() {
     for lie in lies {
         let hello = |mut ours| {
             lie(&mut ours);
-            Message::Hello(ours)
+            Message::Hello(ours, Vec::new())
         };
         let reason = refusal(RawPeer::introduce(&hub, "shop", 1, &leaf, hello).await).await;
         assert!(reason.contains("valid only for"), "{reason}");
@@ -46,10 +46,13 @@ async fn the_key_decides_the_name_the_kind_and_the_ids_of_a_peer() {
 
     let (secret, _writer) = Keyring::new(&secrets(), &cluster_of(&hub));
     let hello = |ours| {
-        Message::Hello(PeerInfo {
-            is_leaf: true,
-            ..ours
-        })
+        Message::Hello(
+            PeerInfo {
+                is_leaf: true,
+                ..ours
+            },
+            Vec::new(),
+        )
     };
     let reason = refusal(RawPeer::introduce(&hub, "shop", 1, &secret, hello).await).await;
     assert!(

@@ -16,7 +16,7 @@ use grapevine_cluster::{
 use grapevine_config::{ConfigError, NodeConfig};
 use grapevine_node::{Node, NodeError};
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_sync::{PROTOCOL_VERSION, VersionRange};
+use grapevine_sync::PROTOCOL_VERSION;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -246,7 +246,7 @@ async fn raw_member(node: &TestNode) -> io::Result<TcpStream> {
             Role::Dialled { attempt: 0 },
             &keyring,
             &cluster,
-            VersionRange::SUPPORTED,
+            PROTOCOL_VERSION,
         )
         .await
     });
@@ -280,11 +280,10 @@ async fn a_peer_of_another_version_is_refused_with_a_reason() {
             .await
             .expect("the connection is open");
         let received = read_until_closed(&mut stream).await;
-        let VersionRange { min, max } = VersionRange::SUPPORTED;
-        assert_eq!(received, [*b"GRPV", [min, max, sealed, 1]].concat());
+        assert_eq!(received, preface(PROTOCOL_VERSION, sealed, 1));
         let later = PROTOCOL_VERSION + 1;
-        let ranges = format!("versions {later} to {later}, this node {min} to {max};");
-        refuses(&node, &ranges).await;
+        let reason = format!("version {later}, this node {PROTOCOL_VERSION};");
+        refuses(&node, &reason).await;
         node.shutdown().await;
     }
 }
@@ -390,7 +389,7 @@ async fn silent_connections_do_not_keep_members_out() {
         role,
         &keyring(&[7], &ann),
         &cluster_of(&ann),
-        VersionRange::SUPPORTED,
+        PROTOCOL_VERSION,
     )
     .await;
     assert!(let_in.is_ok(), "{let_in:?}");

@@ -8,7 +8,7 @@ use grapevine_cluster::transport::{
 };
 use grapevine_model::{PARTITIONS, PartitionSummary, Root};
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_sync::{MAX_FRAME_BYTES, Message, VersionRange};
+use grapevine_sync::{MAX_FRAME_BYTES, Message, PROTOCOL_VERSION};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -35,19 +35,13 @@ async fn sealed((left, right): (Connection, Connection)) -> (Connection, Connect
     let (keyring, _keys) = Keyring::new(&secrets, "grapevine");
     let dialled = Role::Dialled { attempt: 0 };
     let (left, right) = tokio::join!(
-        admit(
-            left,
-            dialled,
-            &keyring,
-            "grapevine",
-            VersionRange::SUPPORTED
-        ),
+        admit(left, dialled, &keyring, "grapevine", PROTOCOL_VERSION),
         admit(
             right,
             Role::Accepted,
             &keyring,
             "grapevine",
-            VersionRange::SUPPORTED
+            PROTOCOL_VERSION
         ),
     );
     let left = left.expect("both sides have the secret");

@@ -1,14 +1,13 @@
-//! Two nodes use the newest protocol version that both speak.
+//! Nodes of two protocol versions refuse each other, and merge after the upgrade.
 
 use grapevine_cluster::transport::{
     AdmissionError, Connection, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role, admit,
 };
 use grapevine_secret::Keyring;
-use grapevine_sync::VersionRange;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex, split};
 
 use crate::support::{
-    nodes::{Kind, TestCluster, TestNode, all_equal, put, secrets},
+    nodes::{Kind, TestCluster, all_equal, get, put, secrets},
     wait::eventually,
 };
 
@@ -16,58 +15,42 @@ fn sealed() -> Keyring {
     Keyring::new(&secrets(), "grapevine").0
 }
 
-/// Starts ann and bob with these ranges of versions. Ann dials bob.
-async fn pair(site: &TestCluster, keyring: &Keyring, ranges: [(u8, u8); 2]) -> [TestNode; 2] {
-    let start = |name: &str, (min, max)| {
-        let peer = site.start(name, &[]).connector(site.network());
-        peer.driver(|config| {
-            config.versions = VersionRange { min, max };
-            config.keyring = keyring.clone();
-        })
-    };
-    let peers = [start("ann", ranges[0]).await, start("bob", ranges[1]).await];
-    peers[0].knows(&["bob"]);
-    peers
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_exchange_data_with_the_newest_common_version() {
-    for (keyring, ranges, agreed) in [
-        (sealed(), [(9, 11), (10, 12)], 11),
-        (sealed(), [(9, 10), (9, 9)], 9),
-        (Keyring::without_secret(), [(10, 12), (9, 10)], 10),
-    ] {
+async fn peers_of_two_versions_name_both_stay_writable_and_merge_after_the_upgrade() {
+    for keyring in [sealed(), Keyring::without_secret()] {
         let site = TestCluster::with_kind(Kind::InMemory);
-        let [ann, bob] = pair(&site, &keyring, ranges).await;
-        put(ann.store(), "key", b"value").await;
-        all_equal(&[&ann, &bob]).await;
-        for peer in [&ann, &bob] {
-            let reports = peer.driver().peers().await;
-            let info = reports.iter().find_map(|report| report.info.as_ref());
-            assert_eq!(info.map(|info| info.version), Some(agreed));
+        let start = |name: &str, version| {
+            let peer = site.start(name, &[]).connector(site.network());
+            peer.driver(|config| {
+                config.protocol_version = version;
+                config.keyring = keyring.clone();
+            })
+        };
+        let [ann, bob] = [start("ann", 9).await, start("bob", 10).await];
+        ann.knows(&["bob"]);
+        for (peer, key, reason) in [
+            (&ann, "old", "version 10, this node 9;"),
+            (&bob, "new", "version 9, this node 10;"),
+        ] {
+            eventually(reason, async || {
+                let mut refused = peer.driver().refused().into_iter();
+                refused.find(|peer| peer.reason.contains(reason))
+            })
+            .await;
+            put(peer.store(), key, b"written apart").await;
+            assert_eq!(peer.up().await, 0);
         }
         ann.shutdown().await;
-        bob.shutdown().await;
+        let ann = start("ann", 10).await;
+        ann.knows(&["bob"]);
+        all_equal(&[&ann, &bob]).await;
+        for peer in [ann, bob] {
+            for key in ["old", "new"] {
+                assert!(get(peer.store(), key).is_some(), "{key}");
+            }
+            peer.shutdown().await;
+        }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn without_a_common_version_both_peers_name_both_ranges() {
-    let site = TestCluster::with_kind(Kind::InMemory);
-    let [ann, bob] = pair(&site, &sealed(), [(9, 10), (11, 12)]).await;
-    for (peer, ranges) in [
-        (&ann, "versions 11 to 12, this node 9 to 10"),
-        (&bob, "versions 9 to 10, this node 11 to 12"),
-    ] {
-        eventually(ranges, async || {
-            let mut refused = peer.driver().refused().into_iter();
-            refused.find(|peer| peer.reason.contains(ranges))
-        })
-        .await;
-        assert_eq!(peer.up().await, 0);
-    }
-    ann.shutdown().await;
-    bob.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,45 +79,43 @@ async fn a_peer_above_the_limit_of_links_is_told_so_until_a_link_is_free() {
     }
 }
 
-/// Passes on one side's part of the handshake, with `max` as the newest version in its preface.
-async fn relay(from: &mut DuplexStream, to: &mut DuplexStream, max: u8) {
+/// Passes on one side's part of the handshake, with `version` in its preface.
+async fn relay(from: &mut DuplexStream, to: &mut DuplexStream, version: u8) {
     let mut bytes = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
     if from.read_exact(&mut bytes).await.is_ok() {
-        bytes[5] = max;
+        bytes[4..6].fill(version);
         to.write_all(&bytes).await.expect("the other side waits");
     }
 }
 
 #[tokio::test]
-async fn nobody_on_the_network_path_can_force_an_older_version() {
+async fn nobody_on_the_network_path_can_change_the_version() {
     let keyring = sealed();
-    let side = async |stream, role| {
+    let side = async |stream, role, version| {
         let (reading, writing) = split::<DuplexStream>(stream);
         let connection = Connection {
             reading: Box::new(reading),
             writing: Box::new(writing),
             remote: "the attacker".to_owned(),
         };
-        let versions = VersionRange { min: 9, max: 10 };
-        let admitted = admit(connection, role, &keyring, "grapevine", versions).await;
-        admitted.map(|admitted| admitted.version)
+        let admitted = admit(connection, role, &keyring, "grapevine", version).await;
+        admitted.map(drop)
     };
-    let attack = async |forward, back| {
+    // The attacker shows each side its own version.
+    let attack = async |callers_version, listeners_version| {
         let (caller, mut near) = duplex(1_024);
         let (listener, mut far) = duplex(1_024);
         let (dialled, accepted, ()) = tokio::join!(
-            side(caller, Role::Dialled { attempt: 0 }),
-            side(listener, Role::Accepted),
+            side(caller, Role::Dialled { attempt: 0 }, callers_version),
+            side(listener, Role::Accepted, listeners_version),
             async move {
-                relay(&mut near, &mut far, forward).await;
-                relay(&mut far, &mut near, back).await;
+                relay(&mut near, &mut far, listeners_version).await;
+                relay(&mut far, &mut near, callers_version).await;
             },
         );
         (dialled, accepted)
     };
-    assert!(matches!(attack(10, 10).await, (Ok(10), Ok(10))));
-    let both = attack(9, 9).await;
+    assert!(matches!(attack(10, 10).await, (Ok(()), Ok(()))));
+    let both = attack(10, 9).await;
     assert!(matches!(both, (Err(_), Err(AdmissionError::Altered))));
-    let (dialled, _) = attack(10, 9).await;
-    assert!(matches!(dialled, Err(AdmissionError::Altered)));
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::{
-    Message, PROTOCOL_VERSION, PeerInfo,
+    Message, PeerInfo,
     engine::{Activity, Event, check_hello},
 };
 use grapevine_util::codec;
@@ -254,7 +254,6 @@ impl World {
     pub(crate) fn hello(&self, number: usize) -> PeerInfo {
         let node = &self.nodes[number];
         PeerInfo {
-            version: PROTOCOL_VERSION,
             cluster: "simulated".to_owned(),
             name: format!("node-{number}"),
             replica: node.incarnation,

@@ -1,7 +1,6 @@
 """Runs three nodes of an earlier version under load, and replaces them with the present build.
 
-No acknowledged write may be lost. No client may fail if it tries another node after a 503 or a
-broken connection.
+No acknowledged write may be lost, and none may count twice.
 
 $UPGRADE_FROM is the path of the old program, or a Git revision that the tests build. The default is
 the last release.
@@ -17,14 +16,13 @@ import pytest
 from support.load import load
 from support.nodes import BOOK, ENVIRONMENT, Cluster, new_secret, sync_report
 from support.releases import old_program
+from support.sandbox import until
 from support.tools import BUILD_TIMEOUT_S, ROOT, require, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
 # A tag, such as "v0.5.0".
-LAST_RELEASE = "v0.6.0"
-# False if this build no longer speaks the protocol of that release.
-HAS_COMMON_PROTOCOL = True
+LAST_RELEASE = "v0.7.0"
 NAMES = ["ann", "bob", "eve"]
 # Leases need a new leader when theirs stops.
 RETRY_FOR_S = 20
@@ -105,16 +103,6 @@ class Client:
             assert [message["body"] for message in messages] == posted
 
 
-def replace_under_load(cluster, clients, program):
-    with load(clients) as let_clients_work:
-        let_clients_work()
-        for node in cluster.nodes:
-            node.stop()
-            let_clients_work()
-            cluster.start_node(node, program)
-            let_clients_work()
-
-
 def replace_with_full_stop(cluster, clients, program):
     with load(clients) as let_clients_work:
         let_clients_work()
@@ -129,15 +117,15 @@ def replace_with_full_stop(cluster, clients, program):
         let_clients_work()
 
 
-def check_upgrade(cluster, program, replace):
-    """Calls `replace`, and checks that all writes, sessions and positions are still valid."""
+def test_an_upgrade_with_a_full_stop_keeps_writes_sessions_and_leases(program, old_cluster):
+    cluster = old_cluster
     first = cluster.nodes[0]
     written = first.call("PUT", "/v1/kv/before", "old")
     session = {"Grapevine-Token": written.headers["Grapevine-Token"]}
     _, position = first.changes()
     sync_token = first.call("REPORT", BOOK, sync_report("")).sync_token()
     clients = [Client(cluster, f"client{number}") for number in range(4)]
-    replace(cluster, clients, program)
+    replace_with_full_stop(cluster, clients, program)
     cluster.converge()
     for node in cluster.nodes:
         assert node.call("GET", "/v1/kv/before", None, session).body == b"old"
@@ -155,13 +143,31 @@ def check_upgrade(cluster, program, replace):
     )
 
 
-@pytest.mark.skipif(not HAS_COMMON_PROTOCOL, reason="the two versions refuse each other")
-def test_a_rolling_upgrade_loses_no_write_and_fails_no_client(program, old_cluster):
-    check_upgrade(old_cluster, program, replace_under_load)
-
-
-def test_an_upgrade_with_a_full_stop_keeps_writes_sessions_and_leases(program, old_cluster):
-    check_upgrade(old_cluster, program, replace_with_full_stop)
+@pytest.mark.parametrize("old_cluster", [None], ids=["replicated"], indirect=True)
+def test_nodes_of_two_releases_refuse_each_other_stay_writable_and_merge(program, old_cluster):
+    nodes = old_cluster.nodes
+    nodes[0].call("PUT", "/v1/maps/order", {"title": "before"})
+    old_cluster.converge()
+    writers = []
+    for step, upgraded in enumerate(nodes):
+        upgraded.stop()
+        old_cluster.start_node(upgraded, program)
+        if upgraded is nodes[-1]:
+            break
+        for node in [upgraded, nodes[-1]]:
+            until("the refusal", lambda node=node: "upgrade the older node" in node.log.read_text())
+        for node in nodes:
+            writers.append(f"{node.name}-{step}")
+            node.call("PATCH", "/v1/maps/order", {writers[-1]: True})
+            node.call("POST", "/v1/counters/own/increment")
+            node.call("POST", "/v1/counters/once/increment", None, {"Idempotency-Key": f"{step}"})
+        assert f"{upgraded.name}-{step}" not in nodes[-1].call("GET", "/v1/maps/order").json()
+    old_cluster.converge()
+    for node in nodes:
+        order = node.call("GET", "/v1/maps/order").json()
+        assert order == {"title": "before"} | dict.fromkeys(writers, True)
+        assert node.call("GET", "/v1/counters/own").json()["value"] == len(writers)
+        assert node.call("GET", "/v1/counters/once").json()["value"] == len(nodes) - 1
 
 
 def test_two_hubs_a_shop_and_browsers_are_upgraded_one_by_one(program):

@@ -255,8 +255,8 @@ impl Cluster<'_> {
     ///
     /// # Errors
     /// [`NotFound`](crate::ProblemKind::NotFound) if no leaf with a scope has this name.
-    /// [`Conflict`](crate::ProblemKind::Conflict) if a prefix overlaps that of another leaf, or a
-    /// node runs 0.6.0. Also the [common errors](crate::ClientError#common-errors).
+    /// [`Conflict`](crate::ProblemKind::Conflict) if a prefix overlaps that of another leaf.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add_write_prefixes(
         &self,
         body: &WritePrefixesBody,

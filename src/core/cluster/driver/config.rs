@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use grapevine_model::FeatureSet;
 use grapevine_secret::Keyring;
-use grapevine_sync::{VersionRange, engine::EngineConfig};
+use grapevine_sync::{PROTOCOL_VERSION, engine::EngineConfig};
 
 use crate::transport::LinkConfig;
 
@@ -41,8 +41,8 @@ pub struct DriverConfig {
     pub local: LocalPeer,
     /// The keys of the cluster secret. Without any, every node on the network can connect.
     pub keyring: Keyring,
-    /// The protocol versions that this node offers.
-    pub versions: VersionRange,
+    /// The version of the protocol that this node announces. Only tests change it.
+    pub protocol_version: u8,
     /// The greatest difference allowed between a peer's wall clock and ours, in milliseconds.
     pub max_clock_skew_ms: u64,
     /// The engine's settings.
@@ -77,7 +77,7 @@ impl DriverConfig {
         Self {
             local,
             keyring: Keyring::without_secret(),
-            versions: VersionRange::SUPPORTED,
+            protocol_version: PROTOCOL_VERSION,
             max_clock_skew_ms,
             engine: EngineConfig::default(),
             max_links: MAX_LINKS,

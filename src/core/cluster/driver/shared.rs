@@ -188,11 +188,10 @@ pub(super) struct Shared {
 impl Shared {
     /// Returns our introduction for a connection with this protocol version; `None` before the
     /// first write of this incarnation.
-    pub(super) fn hello(&self, version: u8) -> Option<PeerInfo> {
+    pub(super) fn hello(&self) -> Option<PeerInfo> {
         let replica = self.store.replica()?;
         let local = self.local.load();
         Some(PeerInfo {
-            version,
             cluster: local.cluster.clone(),
             name: local.name.clone(),
             replica,

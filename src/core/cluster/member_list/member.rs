@@ -58,7 +58,7 @@ impl Member {
             weight: local.weight,
             store_id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            features: local.features.with_added_prefixes(),
+            features: local.features,
             secret_fingerprints: Vec::new(),
         }
     }

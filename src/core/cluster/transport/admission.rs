@@ -1,8 +1,8 @@
-//! The start of a connection: both sides agree on a protocol version, and prove a secret or key.
+//! The start of a connection: both sides compare their protocol versions, and prove a secret or key.
 //!
 //! Each side sends a preface and one message of a Noise handshake (`noise`). Each connection has
 //! fresh keys, so a secret that is stolen later does not decrypt it. Each message carries a copy of
-//! its sender's preface, so nobody on the network path can force an older version.
+//! its sender's preface, so nobody on the network path can change it.
 //!
 //! The first message can be a replay. So the side that accepts must grant nothing until it has read
 //! from the sealed connection.
@@ -14,7 +14,7 @@
 use std::io;
 
 use grapevine_secret::{Fingerprint, Invitation, KeyPair, Keyring, PublicKey};
-use grapevine_sync::VersionRange;
+use grapevine_sync::PROTOCOL_VERSION;
 use snow::HandshakeState;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -58,8 +58,6 @@ pub enum Role {
 pub struct AdmittedConnection {
     /// The connection. With a secret, its bytes are encrypted and decrypted below this layer.
     pub connection: Connection,
-    /// The newest protocol version that both sides speak.
-    pub version: u8,
     /// The identity of the other side.
     pub identity: PeerIdentity,
 }
@@ -74,13 +72,13 @@ pub enum AdmissionError {
     /// It responded in HTTP.
     #[error("this is an HTTP port; use the port of that node's --peer address, 7901 by default")]
     Http,
-    /// The two sides have no protocol version in common.
-    #[error("it speaks protocol versions {theirs}, this node {ours}; upgrade the older node")]
+    /// The two sides speak different versions of the protocol.
+    #[error("it speaks protocol version {theirs}, this node {ours}; upgrade the older node")]
     Version {
-        /// The range of this node.
-        ours: VersionRange,
-        /// The range of the other side.
-        theirs: VersionRange,
+        /// The version of this node.
+        ours: u8,
+        /// The version of the other side.
+        theirs: u8,
     },
     /// The open preface differs from its copy in the handshake message.
     #[error("its first bytes were changed on the network path")]
@@ -125,32 +123,32 @@ pub enum AdmissionError {
     Handshake(#[from] snow::Error),
 }
 
-/// Does the admission of `connection` for a node that speaks `versions`. The caller limits its
+/// Does the admission of `connection` for a node that speaks the protocol `version`. The caller limits its
 /// time.
 pub async fn admit(
     connection: Connection,
     role: Role,
     keyring: &Keyring,
     cluster: &str,
-    versions: VersionRange,
+    version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let Role::Dialled { attempt } = role else {
-        return accept(connection, keyring, cluster, versions).await;
+        return accept(connection, keyring, cluster, version).await;
     };
     if let Some(leaf) = keyring.leaf() {
         let state = noise::to_hub(&leaf.key_pair, &leaf.hub_key, cluster)?;
-        return dial_hub(connection, Mode::Leaf, state, versions).await;
+        return dial_hub(connection, Mode::Leaf, state, version).await;
     }
     let keys = keyring.keys();
     let index = attempt.checked_rem(keys.len()).unwrap_or_default();
     let Some(keys) = keys.get(index).and_then(Option::as_ref) else {
-        return dial(connection, Mode::Plaintext, None, versions).await;
+        return dial(connection, Mode::Plaintext, None, version).await;
     };
     let handshake = NoiseHandshake {
         state: Box::new(noise::with_secret(&keys.peer, cluster)?.build_initiator()?),
         identity: PeerIdentity::Secret(keys.fingerprint),
     };
-    dial(connection, Mode::Secret, Some(handshake), versions).await
+    dial(connection, Mode::Secret, Some(handshake), version).await
 }
 
 /// Does the admission for a node that has dialled a hub in order to join.
@@ -160,7 +158,7 @@ pub(crate) async fn admit_applicant(
     key_pair: &KeyPair,
 ) -> Result<Connection, AdmissionError> {
     let state = noise::to_hub(key_pair, &invitation.hub_key, &invitation.cluster)?;
-    let admitted = dial_hub(connection, Mode::Join, state, VersionRange::SUPPORTED).await?;
+    let admitted = dial_hub(connection, Mode::Join, state, PROTOCOL_VERSION).await?;
     Ok(admitted.connection)
 }
 
@@ -171,24 +169,22 @@ struct NoiseHandshake {
     identity: PeerIdentity,
 }
 
-const fn open(connection: Connection, version: u8) -> AdmittedConnection {
+const fn open(connection: Connection) -> AdmittedConnection {
     AdmittedConnection {
         connection,
-        version,
         identity: PeerIdentity::Anonymous,
     }
 }
 
-/// Returns the protocol version of the connection.
-fn negotiate(ours: Preface, theirs: Preface) -> Result<u8, AdmissionError> {
-    let Some(version) = ours.versions.negotiate(theirs.versions) else {
+fn check_compatible(ours: Preface, theirs: Preface) -> Result<(), AdmissionError> {
+    if ours.version != theirs.version {
         return Err(AdmissionError::Version {
-            ours: ours.versions,
-            theirs: theirs.versions,
+            ours: ours.version,
+            theirs: theirs.version,
         });
-    };
+    }
     match (ours.mode, theirs.mode) {
-        (ours, theirs) if ours == theirs => Ok(version),
+        (ours, theirs) if ours == theirs => Ok(()),
         (Mode::Plaintext, Mode::Join) => Err(AdmissionError::ForeignInvitation),
         (Mode::Plaintext, _) => Err(AdmissionError::Sealed),
         (_, Mode::Plaintext) => Err(AdmissionError::Unsealed),
@@ -200,11 +196,11 @@ async fn dial_hub(
     connection: Connection,
     mode: Mode,
     state: Box<HandshakeState>,
-    versions: VersionRange,
+    version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let identity = PeerIdentity::Hub;
     let handshake = NoiseHandshake { state, identity };
-    match dial(connection, mode, Some(handshake), versions).await {
+    match dial(connection, mode, Some(handshake), version).await {
         Err(AdmissionError::Stranger | AdmissionError::Unwelcome) => {
             Err(AdmissionError::OtherHubKey)
         }
@@ -216,34 +212,34 @@ async fn dial(
     mut connection: Connection,
     mode: Mode,
     mut handshake: Option<NoiseHandshake>,
-    versions: VersionRange,
+    version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let ours = Preface::new(versions, mode, Reply::Accepted);
+    let ours = Preface::new(version, mode, Reply::Accepted);
     let outgoing = match &mut handshake {
         Some(handshake) => preface_and_message(&mut handshake.state, ours)?,
         None => ours.encode().to_vec(),
     };
     send(&mut connection, &outgoing).await?;
     let theirs = read_preface(&mut connection).await?;
-    let version = negotiate(ours, theirs)?;
+    check_compatible(ours, theirs)?;
     match theirs.reply {
         Reply::Accepted => {}
         Reply::Incompatible | Reply::Undecryptable => return Err(AdmissionError::Unwelcome),
     }
     let Some(mut handshake) = handshake else {
-        return Ok(open(connection, version));
+        return Ok(open(connection));
     };
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
     connection.reading.read_exact(&mut message).await?;
     verify_preface(&mut handshake.state, &message, theirs)?;
-    seal(connection, handshake, version)
+    seal(connection, handshake)
 }
 
 async fn accept(
     mut connection: Connection,
     keyring: &Keyring,
     cluster: &str,
-    versions: VersionRange,
+    version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let theirs = read_preface(&mut connection).await?;
     let mode = if keyring.keys().iter().all(Option::is_none) {
@@ -253,19 +249,16 @@ async fn accept(
     } else {
         theirs.mode
     };
-    let ours = Preface::new(versions, mode, Reply::Accepted);
-    let version = match negotiate(ours, theirs) {
-        Ok(version) => version,
-        Err(error) => {
-            let refusal = Preface::new(versions, mode, Reply::Incompatible);
-            send(&mut connection, &refusal.encode()).await?;
-            return Err(error);
-        }
-    };
+    let ours = Preface::new(version, mode, Reply::Accepted);
+    if let Err(error) = check_compatible(ours, theirs) {
+        let refusal = Preface::new(version, mode, Reply::Incompatible);
+        send(&mut connection, &refusal.encode()).await?;
+        return Err(error);
+    }
     let (handshake, error) = match mode {
         Mode::Plaintext => {
             send(&mut connection, &ours.encode()).await?;
-            return Ok(open(connection, version));
+            return Ok(open(connection));
         }
         Mode::Secret => (
             verify_secret(&mut connection, keyring, cluster, theirs).await?,
@@ -281,13 +274,13 @@ async fn accept(
         ),
     };
     let Some(mut handshake) = handshake else {
-        let refusal = Preface::new(versions, mode, Reply::Undecryptable);
+        let refusal = Preface::new(version, mode, Reply::Undecryptable);
         send(&mut connection, &refusal.encode()).await?;
         return Err(error);
     };
     let outgoing = preface_and_message(&mut handshake.state, ours)?;
     send(&mut connection, &outgoing).await?;
-    seal(connection, handshake, version)
+    seal(connection, handshake)
 }
 
 /// Reads the first message of a hub. Returns `None` if none of our secrets decrypts it.
@@ -373,12 +366,10 @@ fn verify_preface(
 fn seal(
     connection: Connection,
     handshake: NoiseHandshake,
-    version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let state = handshake.state.into_stateless_transport_mode()?;
     Ok(AdmittedConnection {
         connection: sealed::wrap(connection, state),
-        version,
         identity: handshake.identity,
     })
 }

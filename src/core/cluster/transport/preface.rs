@@ -1,21 +1,19 @@
 //! The preface: the first bytes of each side of a connection. They name the protocol, the
-//! versions that the sender speaks, and how the following bytes are sealed.
+//! version that the sender speaks, and how the following bytes are sealed.
 //!
 //! It is read before anything else, so two nodes that cannot understand each other can report why.
 //! In a sealed connection, the handshake authenticates it, so nobody on the network path can change
 //! it unnoticed. Its layout must stay the same in all versions.
-
-use grapevine_sync::VersionRange;
 
 /// The size of a preface.
 pub const PREFACE_BYTES: usize = 8;
 
 const MAGIC: [u8; 4] = *b"GRPV";
 
-/// The preface: four bytes of magic, the oldest and the newest version, the mode and the reply.
+/// The preface: four bytes of magic, the version twice, the mode and the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Preface {
-    pub(super) versions: VersionRange,
+    pub(super) version: u8,
     pub(super) mode: Mode,
     pub(super) reply: Reply,
 }
@@ -38,16 +36,16 @@ pub(super) enum Mode {
 pub(super) enum Reply {
     /// The connection may go on.
     Accepted = 0,
-    /// Refused: there is no common version, or the modes differ.
+    /// Refused: the versions or the modes differ.
     Incompatible = 1,
     /// Refused: the handshake message could not be decrypted.
     Undecryptable = 2,
 }
 
 impl Preface {
-    pub(super) const fn new(versions: VersionRange, mode: Mode, reply: Reply) -> Self {
+    pub(super) const fn new(version: u8, mode: Mode, reply: Reply) -> Self {
         Self {
-            versions,
+            version,
             mode,
             reply,
         }
@@ -55,19 +53,28 @@ impl Preface {
 
     pub(super) const fn encode(self) -> [u8; PREFACE_BYTES] {
         let [one, two, three, four] = MAGIC;
-        let VersionRange { min, max } = self.versions;
+        let version = self.version;
         let mode = self.mode as u8;
-        [one, two, three, four, min, max, mode, self.reply as u8]
+        [
+            one,
+            two,
+            three,
+            four,
+            version,
+            version,
+            mode,
+            self.reply as u8,
+        ]
     }
 
     /// Returns `None` if the bytes are not a preface.
     pub(super) fn decode(bytes: [u8; PREFACE_BYTES]) -> Option<Self> {
-        let [one, two, three, four, min, max, mode, reply] = bytes;
-        if [one, two, three, four] != MAGIC || min > max {
+        let [one, two, three, four, version, repeated, mode, reply] = bytes;
+        if [one, two, three, four] != MAGIC || version != repeated {
             return None;
         }
         Some(Self {
-            versions: VersionRange { min, max },
+            version,
             mode: match mode {
                 0 => Mode::Plaintext,
                 1 => Mode::Secret,
@@ -91,12 +98,11 @@ mod tests {
 
     #[test]
     fn the_encoding_of_a_preface_stays_the_same() {
-        let versions = VersionRange { min: 9, max: 11 };
-        let bytes = Preface::new(versions, Mode::Secret, Reply::Undecryptable).encode();
-        assert_eq!(bytes, *b"GRPV\x09\x0b\x01\x02");
+        let bytes = Preface::new(9, Mode::Secret, Reply::Undecryptable).encode();
+        assert_eq!(bytes, *b"GRPV\x09\x09\x01\x02");
         for mode in [Mode::Plaintext, Mode::Secret, Mode::Leaf, Mode::Join] {
             for reply in [Reply::Accepted, Reply::Incompatible, Reply::Undecryptable] {
-                let preface = Preface::new(versions, mode, reply);
+                let preface = Preface::new(9, mode, reply);
                 assert_eq!(Preface::decode(preface.encode()), Some(preface));
             }
         }
@@ -105,8 +111,8 @@ mod tests {
     #[test]
     fn bytes_that_are_not_a_preface_are_refused() {
         assert_eq!(Preface::decode(*b"GET / HT"), None);
-        assert_eq!(Preface::decode(*b"GRPV\x09\x0b\x04\x00"), None);
-        assert_eq!(Preface::decode(*b"GRPV\x09\x0b\x00\x03"), None);
+        assert_eq!(Preface::decode(*b"GRPV\x09\x09\x04\x00"), None);
+        assert_eq!(Preface::decode(*b"GRPV\x09\x09\x00\x03"), None);
         assert_eq!(Preface::decode(*b"GRPV\x0b\x09\x00\x00"), None);
     }
 }

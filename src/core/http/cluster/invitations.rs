@@ -124,7 +124,7 @@ pub(crate) async fn set_scope(Path(name): Path<String>, mut request: ApiRequest)
     responses(
         (status = 200, body = WritePrefixesReport, description = "The new prefixes"),
         (status = 404, description = "No leaf with a scope has this name"),
-        (status = 409, description = "A prefix overlaps that of another leaf, a node runs 0.6.0, \
+        (status = 409, description = "A prefix overlaps that of another leaf, \
             or this node is a leaf")
     )
 )]

@@ -52,6 +52,8 @@ impl FeatureName {
 
 /// A set of features. The default has all of them.
 ///
+/// No feature may take the highest bit, because stored entries of the member list can have it.
+///
 /// ```
 /// use grapevine_model::{FeatureName, FeatureSet};
 ///
@@ -66,21 +68,6 @@ impl FeatureSet {
     pub const ALL: Self = Self((1 << FeatureName::ALL.len()) - 1);
     /// No feature: only the core.
     pub const NONE: Self = Self(0);
-
-    /// No feature, but a bit that 0.6.0 ignores and does not set.
-    const ADDED_PREFIXES: u8 = 1 << 7;
-
-    /// Returns the set for the entry of a member that knows added write prefixes.
-    #[must_use]
-    pub const fn with_added_prefixes(self) -> Self {
-        Self(self.0 | Self::ADDED_PREFIXES)
-    }
-
-    /// Returns true for a result of [`Self::with_added_prefixes`].
-    #[must_use]
-    pub const fn knows_added_prefixes(self) -> bool {
-        self.0 & Self::ADDED_PREFIXES != 0
-    }
 
     /// Returns true if the set has `feature`.
     #[must_use]

@@ -48,7 +48,7 @@ impl Engine {
         let rejoins = &mut transfers.rejoins;
         let repairs = &mut transfers.repairs;
         match message {
-            Message::Hello(_) | Message::CallHello(..) | Message::ScopeHello(..) => {
+            Message::Hello(..) | Message::CallHello(..) => {
                 return Err(Violation::Hello);
             }
             Message::Gossip { .. }

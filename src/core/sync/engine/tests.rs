@@ -26,8 +26,8 @@ use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::*;
 use crate::{
-    CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, Message,
-    PROTOCOL_VERSION, PageId, PeerInfo, Report,
+    CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, Message, PageId,
+    PeerInfo, Report,
 };
 
 const US: ReplicaId = ReplicaId::from_bytes([1; 16]);
@@ -156,7 +156,6 @@ impl Bench {
 
 fn info(replica: ReplicaId) -> PeerInfo {
     PeerInfo {
-        version: PROTOCOL_VERSION,
         cluster: "grapevine".to_owned(),
         name: "peer".to_owned(),
         replica,

@@ -173,10 +173,9 @@ test("an upgrade loses no write, conflict, unsent edit, note or photo, and count
   t.after(shop.stop);
   await command("backup", "-o", join(cluster.directory, "backup"));
   await converge();
+  // Old and new nodes refuse each other, so the sales of each side merge only after the last step.
   for (const node of nodes) {
     await shop.waitForMore();
-    // Old and new nodes sync. So the shop can stay on the old version, although both hubs have the new one.
-    await converge();
     await node.kill("SIGTERM");
     await shop.waitForMore();
     node.program = program;
@@ -228,7 +227,6 @@ test("an upgrade loses no write, conflict, unsent edit, note or photo, and count
 
   // The way back is the backup.
   await hub.kill("SIGTERM");
-  await assert.rejects(run(old, ["verify", "--data", join(cluster.directory, hub.name)]), /newer version/);
   const restored = ["--data", join(cluster.directory, "restored"), "--secret-file", join(cluster.directory, "secret")];
   await run(old, ["restore", join(cluster.directory, "backup"), ...restored]);
 });

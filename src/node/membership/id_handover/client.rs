@@ -74,8 +74,14 @@ impl HandoverClient {
             let connection = self.connector.connect(address).await.ok()?;
             let role = Role::Dialled { attempt };
             let cluster = &config.local.cluster;
-            if let Ok(admitted) =
-                admit(connection, role, &config.keyring, cluster, config.versions).await
+            if let Ok(admitted) = admit(
+                connection,
+                role,
+                &config.keyring,
+                cluster,
+                config.protocol_version,
+            )
+            .await
             {
                 let link = Link::open(admitted.connection, &config.link, Arc::default());
                 return self.introduce(link).await;
@@ -86,7 +92,7 @@ impl HandoverClient {
 
     /// Waits for the introduction of the hub, which shows that it is running, and sends ours.
     async fn introduce(&self, mut link: Link) -> Option<HubConnection> {
-        let Message::Hello(theirs) = link.receiver.receive().await.ok()??.message else {
+        let Message::Hello(theirs, _) = link.receiver.receive().await.ok()??.message else {
             return None;
         };
         let local = &self.config.local;
@@ -95,7 +101,6 @@ impl HandoverClient {
         }
         // This node has no incarnation now, and the handover compares no clocks.
         let ours = PeerInfo {
-            version: theirs.version,
             cluster: local.cluster.clone(),
             name: local.name.clone(),
             replica: ReplicaId::from_bytes([0; 16]),

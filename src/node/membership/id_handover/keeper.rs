@@ -183,7 +183,6 @@ mod tests {
         let store = LeafId::new(name).mint(Uuid::now_v7(), false);
         let replica = ReplicaId::from_bytes(store.into_bytes());
         let leaf = PeerInfo {
-            version: 1,
             cluster: String::new(),
             name: name.to_owned(),
             replica,

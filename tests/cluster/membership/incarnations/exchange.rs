@@ -9,7 +9,7 @@ use grapevine_model::{
 };
 use grapevine_store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta, read_state};
 use grapevine_sync::{
-    Message, PROTOCOL_VERSION, PeerInfo,
+    Message, PeerInfo,
     engine::{Engine, EngineCommand, EngineConfig, Event, Now, Request, View},
 };
 use grapevine_util::codec;
@@ -98,7 +98,6 @@ impl Side {
 
     fn info(&self) -> PeerInfo {
         PeerInfo {
-            version: PROTOCOL_VERSION,
             cluster: "grapevine".to_owned(),
             name: "peer".to_owned(),
             replica: self.view.1,

@@ -5,7 +5,7 @@ use std::path::Path;
 use grapevine_cluster::transport::{AdmissionError, Connector, Role, TcpConnector, admit};
 use grapevine_config::NodeConfig;
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_sync::VersionRange;
+use grapevine_sync::PROTOCOL_VERSION;
 use tokio::time::timeout;
 
 use super::{keyring, sealed, secrets};
@@ -37,7 +37,7 @@ async fn a_node_with_two_secrets_reaches_a_node_that_has_either_of_them() {
         role,
         &keyring(&[9], &new),
         &cluster_of(&new),
-        VersionRange::SUPPORTED,
+        PROTOCOL_VERSION,
     )
     .await;
     let error = error.expect_err("the peer has neither secret");
@@ -94,7 +94,7 @@ async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
         role,
         &unsealed,
         &cluster_of(&ann),
-        VersionRange::SUPPORTED,
+        PROTOCOL_VERSION,
     )
     .await;
     assert!(matches!(refused, Err(AdmissionError::Sealed)));

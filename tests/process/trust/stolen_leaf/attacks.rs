@@ -6,7 +6,7 @@ use grapevine_cluster::transport::{Connection, Role, admit};
 use grapevine_crdt::raw::{Dot, FieldKey, ReplicaId, Seq, Timestamp, Value};
 use grapevine_model::{Bearer, Collection, EntityId, Grant, GrantDraft, LeafId, register_cell};
 use grapevine_store::Listing;
-use grapevine_sync::{HubFitness, Message, PeerInfo, Report, ReportKind, VersionRange};
+use grapevine_sync::{HubFitness, Message, PROTOCOL_VERSION, PeerInfo, Report, ReportKind};
 use uuid::Uuid;
 
 use super::thief::{
@@ -190,7 +190,7 @@ pub(super) async fn can_pose_as_hub(thief: &Thief<'_>, victim: &Thief<'_>) -> bo
             writing: Box::new(writing),
             remote: String::new(),
         };
-        admit(connection, role, keyring, &cluster, VersionRange::SUPPORTED)
+        admit(connection, role, keyring, &cluster, PROTOCOL_VERSION)
     };
     let (client, server) = tokio::io::duplex(1_024);
     let (dialled, _) = tokio::join!(

@@ -14,7 +14,7 @@ use grapevine_model::{
 };
 use grapevine_secret::{Keyring, LeafCredential};
 use grapevine_sync::{
-    DeltaRequest, EncodingHints, EndpointId, Message, PageId, PeerInfo, VersionRange,
+    DeltaRequest, EncodingHints, EndpointId, Message, PROTOCOL_VERSION, PageId, PeerInfo,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
@@ -89,17 +89,11 @@ impl<'a> Thief<'a> {
             .expect("the hub listens");
         let role = Role::Dialled { attempt: 0 };
         let cluster = cluster_of(self.hub);
-        let admitted = admit(
-            connection,
-            role,
-            &self.keyring,
-            &cluster,
-            VersionRange::SUPPORTED,
-        );
+        let admitted = admit(connection, role, &self.keyring, &cluster, PROTOCOL_VERSION);
         let connection = admitted.await.ok()?.connection;
         let mut link = Link::open(connection, &LinkConfig::default(), Arc::default());
         link.receiver.trust();
-        let Message::Hello(hub) = receive(&mut link).await? else {
+        let Message::Hello(hub, _) = receive(&mut link).await? else {
             return None;
         };
         let leaf = self.keyring.leaf();
@@ -119,7 +113,7 @@ impl<'a> Thief<'a> {
     pub(super) async fn connect_as(&self, change: impl FnOnce(&mut PeerInfo)) -> Option<SyncLink> {
         let (mut link, mut hello) = self.dial().await?;
         change(&mut hello);
-        send(&link, &Message::Hello(hello.clone()));
+        send(&link, &Message::Hello(hello.clone(), Vec::new()));
         let is_refused = matches!(receive(&mut link).await?, Message::Refused(_));
         (!is_refused).then_some(SyncLink { link, hello })
     }

@@ -8,7 +8,7 @@ use std::{
 
 use grapevine_sync::{
     EndpointId, Message, PeerInfo,
-    engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
+    engine::{Now, Refusal, check_hello},
 };
 use grapevine_util::future::BoxFuture;
 use tokio::{
@@ -105,7 +105,7 @@ pub(crate) fn establish(
         let began = Instant::now();
         let keyring = &config.keyring;
         let cluster = &config.local.cluster;
-        let admission = admit(connection, role, keyring, cluster, config.versions);
+        let admission = admit(connection, role, keyring, cluster, config.protocol_version);
         let mut admitted = timeout(config.handshake_timeout, admission)
             .await
             .map_err(|_| HandshakeError::Silent)??;
@@ -140,17 +140,15 @@ async fn introduce(
     began: Instant,
 ) -> Result<Handshake, HandshakeError> {
     let config = &shared.config;
-    let version = admitted.version;
     let identity = admitted.identity;
     let traffic = shared.accounts.open();
     let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
-    let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
-    let scope = shared.store.own_scope();
+    let local_hello = shared.hello().ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
-        Purpose::Data => match scope.filter(|scope| !scope.added().is_empty()) {
-            Some(scope) => Message::ScopeHello(local_hello.clone(), scope.added().to_vec()),
-            None => Message::Hello(local_hello.clone()),
-        },
+        Purpose::Data => {
+            let added = shared.store.own_scope().map(|scope| scope.added().to_vec());
+            Message::Hello(local_hello.clone(), added.unwrap_or_default())
+        }
         Purpose::Calls(endpoint) => Message::CallHello(local_hello.clone(), endpoint),
     };
     link.sender.send_control(Frame::encode(&hello)?);
@@ -159,8 +157,7 @@ async fn introduce(
         .map_err(|_| HandshakeError::Silent)??;
     let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
     let (mut theirs, purpose, added) = match message {
-        Message::Hello(theirs) => (theirs, purpose, Vec::new()),
-        Message::ScopeHello(theirs, added) => (theirs, purpose, added),
+        Message::Hello(theirs, added) => (theirs, purpose, added),
         Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint), Vec::new()),
         Message::Refused(reason) if identity == PeerIdentity::Hub => {
             return Err(HandshakeError::RefusedByHub(reason));
@@ -307,12 +304,6 @@ fn record_refusal(shared: &Shared, theirs: &PeerInfo, address: &str, refusal: &R
             tracing::debug!("refused a peer: {refusal}");
             return;
         }
-        Refusal::Version { .. }
-            if theirs.name.len().max(theirs.peer.len()) > MAX_HELLO_TEXT_BYTES =>
-        {
-            return;
-        }
-        Refusal::Version { .. } => "version",
         Refusal::Cluster { .. } => "cluster",
         Refusal::WallClock { .. } => "wall clock",
         Refusal::LogicalClock { .. } => "logical clock",

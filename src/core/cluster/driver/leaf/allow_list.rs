@@ -50,9 +50,8 @@ pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) ->
         | Message::Refused(_)
         | Message::Call { .. } => {}
         Message::Reset(_) if LeafId::is_scoped(leaf.replica) => {}
-        Message::Hello(_)
+        Message::Hello(..)
         | Message::CallHello(..)
-        | Message::ScopeHello(..)
         | Message::Gossip { .. }
         | Message::Confirm { .. }
         | Message::Confirmed { .. }

@@ -55,8 +55,7 @@ impl EventLoop {
             self.commits
                 .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
             let replica = info.replica;
-            let protocol = info.version;
-            tracing::info!(peer = info.name, %replica, protocol, "a peer is connected");
+            tracing::info!(peer = info.name, %replica, "a peer is connected");
             if info.is_leaf && self.fitness != HubFitness::Fit {
                 self.send(replica, &Message::Fitness(self.fitness));
             }

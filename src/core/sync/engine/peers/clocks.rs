@@ -234,7 +234,6 @@ mod tests {
     use grapevine_crdt::raw::{ReplicaId, Timestamp};
 
     use super::*;
-    use crate::PROTOCOL_VERSION;
 
     const SKEW_MS: u64 = 60_000;
     const START_MS: u64 = 1_000_000_000_000;
@@ -249,7 +248,6 @@ mod tests {
     /// Records a handshake with a peer whose clock is `offset_ms` ahead of the true time.
     fn record_handshake(clocks: &mut Clocks, peer: usize, offset_ms: i64, now: Now) -> PeerInfo {
         let theirs = PeerInfo {
-            version: PROTOCOL_VERSION,
             cluster: "grapevine".to_owned(),
             name: format!("peer-{peer}"),
             replica: ReplicaId::from_bytes([7; 16]),

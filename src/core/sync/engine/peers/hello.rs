@@ -17,14 +17,6 @@ pub const MAX_HELLO_TEXT_BYTES: usize = 256;
 /// Why a peer is refused. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It does not use the agreed version of the protocol.
-    #[error("it uses version {theirs} of the protocol, but version {agreed} was agreed")]
-    Version {
-        /// The version of the connection.
-        agreed: u8,
-        /// The version in its introduction.
-        theirs: u8,
-    },
     /// It belongs to another cluster.
     #[error("it belongs to the cluster {theirs:?}, this node to {ours:?}")]
     Cluster {
@@ -80,12 +72,6 @@ pub fn check_hello(
     theirs: &PeerInfo,
     max_clock_skew_ms: u64,
 ) -> Result<(), Refusal> {
-    if theirs.version != ours.version {
-        return Err(Refusal::Version {
-            agreed: ours.version,
-            theirs: theirs.version,
-        });
-    }
     let texts = [
         ("cluster", &theirs.cluster),
         ("name", &theirs.name),
@@ -130,13 +116,11 @@ mod tests {
     use grapevine_crdt::raw::{ReplicaId, Timestamp};
 
     use super::*;
-    use crate::PROTOCOL_VERSION;
 
     const SKEW_MS: u64 = 60_000;
 
     fn info(replica: u8, unix_ms: u64) -> PeerInfo {
         PeerInfo {
-            version: PROTOCOL_VERSION,
             cluster: "grapevine".to_owned(),
             name: "ann".to_owned(),
             replica: ReplicaId::from_bytes([replica; 16]),
@@ -167,13 +151,6 @@ mod tests {
 
     #[test]
     fn a_peer_with_an_invalid_introduction_is_refused() {
-        assert_eq!(
-            refused(|theirs| theirs.version = 1),
-            Err(Refusal::Version {
-                agreed: PROTOCOL_VERSION,
-                theirs: 1
-            })
-        );
         assert_eq!(
             refused(|theirs| theirs.cluster = "other".to_owned()),
             Err(Refusal::Cluster {

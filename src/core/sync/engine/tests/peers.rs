@@ -160,7 +160,7 @@ fn an_interrupted_pull_starts_again_if_it_cannot_go_on() {
     // Ann broke the protocol.
     let (mut bench, reported, _) = interrupted();
     bench.step(Event::PeerUp(info(ANN)));
-    bench.receive(ANN, Message::Hello(info(ANN)));
+    bench.receive(ANN, Message::Hello(info(ANN), Vec::new()));
     bench.step(Event::PeerDown(ANN));
     begins_anew(&mut bench, &reported);
 }

@@ -7,7 +7,7 @@ fn a_peer_that_sends_an_invalid_message_is_disconnected() {
     let late = Timestamp::from_unix_ms(UNIX_MS + MAX_CLOCK_AHEAD_MS + 1);
     let foreign_partition = PartitionId::new(partition().get().wrapping_add(1));
     let wrong = [
-        Message::Hello(info(ANN)),
+        Message::Hello(info(ANN), Vec::new()),
         Message::Summaries {
             root: Root(1),
             partitions: Vec::new(),
