@@ -26,7 +26,7 @@ use grapevine_data::{
 };
 use grapevine_model::{Condition, EntityId, FeatureName, PartitionSet};
 use grapevine_requests::{LocalNode, Preparation, Quotas, Routes, ServiceCall, writes_to_confirm};
-use grapevine_store::{BatchWriter, RequiredWrites, Rows, Snapshot, WriteMode};
+use grapevine_store::{BatchWriter, RequiredWrites, Rows, Snapshot, StoreError, WriteMode};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -112,10 +112,6 @@ struct RemoteAccess {
 impl OtherPartitions for RemoteAccess {
     fn rows(&self) -> &dyn Rows {
         &self.rows
-    }
-
-    fn missed(&self) -> usize {
-        self.rows.missed()
     }
 
     fn require(&self, id: &EntityId) -> Result<(), ServiceError> {
@@ -344,7 +340,7 @@ impl WriteServer {
             }
             let indexes: Vec<usize> = pending.iter().map(|(index, _)| *index).collect();
             let committed = async {
-                if let Some(remote) = remote.as_ref().filter(|remote| remote.missed() > 0) {
+                if let Some(remote) = remote.as_ref().filter(|remote| remote.rows.missed() > 0) {
                     remote.rows.fetch_missed().await?;
                 }
                 let writes = mem::take(&mut pending);
@@ -426,22 +422,30 @@ fn commit(
     let mut deferred = Vec::new();
     let mut deferred_ids = BTreeSet::new();
     let mut follow_ups = Vec::new();
+    let missed = || remote.map_or(0, |remote| remote.rows.missed());
     let result = run_all(
         writes,
         batch,
         usize::MAX,
         account,
         |position, write, batch, read_bytes| {
+            let missed_before = missed();
+            // The command has read a missed row as absent, so its result must not be stored.
+            let check_rows = || {
+                if missed() != missed_before {
+                    return Err(StoreError::Overloaded.into());
+                }
+                Ok(())
+            };
             let Some(remote) = remote.filter(|_| has_references(&write)) else {
                 follow_ups.push(Some(Vec::new()));
-                return write.run(context, batch, read_bytes);
+                return write.run(context, batch, read_bytes, Some(&check_rows));
             };
-            let missed = remote.missed();
             let retry = write.clone();
             if !deferred_ids.contains(&retry.id) {
-                let outcome = write.run(context, batch, read_bytes);
+                let outcome = write.run(context, batch, read_bytes, Some(&check_rows));
                 let more = mem::take(&mut *lock(&remote.follow_ups));
-                if remote.missed() == missed {
+                if missed() == missed_before {
                     follow_ups.push(Some(if outcome.is_ok() { more } else { Vec::new() }));
                     return outcome;
                 }

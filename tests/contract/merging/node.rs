@@ -133,7 +133,9 @@ impl Node {
             };
         let replica = ReplicaId::from_bytes([self.replica; 16]);
         BatchWriter::scope(&mut self.batch, replica, now_ms, |batch| {
-            write.run(&context, batch, &mut 0).map(|(reply, _)| reply)
+            write
+                .run(&context, batch, &mut 0, None)
+                .map(|(reply, _)| reply)
         })
     }
 

@@ -129,18 +129,20 @@ impl Write {
     }
 
     /// Makes this write as a whole, or changes nothing.
+    ///
+    /// `check` runs after the command, and before the quotas judge its result. An error of `check`
+    /// undoes the write, and replaces the reply or the error of the command.
     pub fn run(
         self,
         CommitContext { request, features }: &CommitContext,
         batch: &mut BatchWriter<'_, '_>,
         read_bytes: &mut usize,
+        check: Option<&dyn Fn() -> Result<(), ServiceError>>,
     ) -> Outcome {
         let fence = self.preconditions.lease.clone();
         if let Some(fence) = &fence {
             check_holder(fence, batch.rows())?;
         }
-        let missed = || request.others.as_ref().map(|others| others.missed());
-        let missed_before = missed();
         let undo: Vec<_> = self
             .offline_edits()
             .map(OfflineCommand::edit_dots)
@@ -163,9 +165,8 @@ impl Write {
                 &mut writer,
             );
             *read_bytes += writer.read_bytes;
-            if missed() != missed_before {
-                // The replica fetches the rows, and runs the write again.
-                return Err(StoreError::Overloaded.into());
+            if let Some(check) = check {
+                check()?;
             }
             let mut reply = reply?;
             let members_after = writer.read_members(&guards)?;

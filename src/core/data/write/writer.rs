@@ -78,12 +78,9 @@ impl RequestContext {
 
 /// The access of the writer thread to the partitions of other nodes.
 pub trait OtherPartitions: Debug + Send + Sync {
-    /// Returns the rows of all partitions. A row that was not fetched yet reads as absent.
+    /// Returns the rows of all partitions. A row that was not fetched yet reads as absent. The
+    /// write is then undone, and runs again after the row is fetched.
     fn rows(&self) -> &dyn Rows;
-
-    /// Returns the number of rows that were read as absent for that reason. A write that misses a
-    /// row is undone, and runs again after the row is fetched.
-    fn missed(&self) -> usize;
 
     /// Refuses to use an entity whose partition has no replica.
     fn require(&self, id: &EntityId) -> Result<(), ServiceError>;

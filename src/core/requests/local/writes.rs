@@ -135,7 +135,7 @@ impl LocalReplicas {
                     batch,
                     usize::MAX,
                     account.as_deref(),
-                    |_, write, batch, read_bytes| write.run(&context, batch, read_bytes),
+                    |_, write, batch, read_bytes| write.run(&context, batch, read_bytes, None),
                 )
             })
             .await?;

@@ -60,7 +60,7 @@ impl<'a> HotKeys<'a> {
     ) -> Outcome {
         if !write.can_share() {
             self.write_all(batch, read_bytes);
-            return write.run(context, batch, read_bytes);
+            return write.run(context, batch, read_bytes, None);
         }
         let partition = write.id.partition();
         let has_id = |key: &&mut HotKey<'_>| key.id.partition() == partition && key.id == write.id;
@@ -85,7 +85,7 @@ impl<'a> HotKeys<'a> {
         } else {
             PendingWrite::Count(SharedCount::default())
         };
-        let (reply, receipts) = write.run(context, batch, read_bytes)?;
+        let (reply, receipts) = write.run(context, batch, read_bytes, None)?;
         self.keys.push(HotKey {
             id,
             context,
@@ -119,7 +119,7 @@ impl<'a> HotKeys<'a> {
                 }
                 PendingWrite::Feature(None) => continue,
                 PendingWrite::Feature(Some(command)) => {
-                    match Write::new(key.id, command).run(key.context, batch, read_bytes) {
+                    match Write::new(key.id, command).run(key.context, batch, read_bytes, None) {
                         Ok((Reply::Feature(reply), _)) if !reply.confirms_shared_write() => {
                             Err(ServiceError::conflict(None, "the value cannot be changed"))
                         }
