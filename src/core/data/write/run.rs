@@ -157,7 +157,7 @@ impl Write {
         let outcome: Outcome = batch.atomically(|batch| {
             let mut writer = CommandWriter::new(batch.reborrow(), request, fence);
             let members_before = writer.read_members(&guards)?;
-            let reply = run(
+            let reply = run_command(
                 self.command,
                 &self.id,
                 &self.preconditions,
@@ -184,7 +184,7 @@ impl Write {
     }
 }
 
-fn run(
+fn run_command(
     command: Command,
     id: &EntityId,
     preconditions: &Preconditions,
@@ -212,7 +212,7 @@ fn run(
         Command::ReserveKey(key) => reserve_key(id, key, writer),
         Command::Transaction(parts) if parts.iter().any(Write::is_client_edit) => {
             run_edit_transaction(parts, writer, &|part, writer| {
-                run(
+                run_command(
                     part.command,
                     &part.id,
                     &part.preconditions,
@@ -268,7 +268,7 @@ fn run_transaction(
         writer.check_time()?;
         writer.cleared_members = 0;
         writer.large_sets.clear();
-        let reply = run(
+        let reply = run_command(
             write.command,
             &write.id,
             &write.preconditions,

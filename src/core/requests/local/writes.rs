@@ -47,13 +47,39 @@ impl ReplicaWrites for LocalReplicas {
     fn commit<'a>(
         &'a self,
         request: &'a mut WriteRequest<'_>,
-        writes: WriteList,
+        mut writes: WriteList,
     ) -> Fallible<'a, CommitResult> {
         Box::pin(async move {
             if request.quotas.is_none() {
                 request.quotas = self.quotas.request_quotas(request.caller, &writes).await?;
             }
-            self.commit_in_turns(request, writes).await
+            let Some(account) = &request.caller.account else {
+                return self.queue_commit(request, writes).await;
+            };
+            // The writes of a user take one commit for each turn that they need.
+            let mut replies = Vec::new();
+            let mut reply_bytes = 0;
+            loop {
+                let _turn = account.writer.acquire().await;
+                let count = writes.len();
+                let mut result = match self.queue_commit(request, writes).await {
+                    Ok(result) => result,
+                    Err(error) if replies.is_empty() => return Err(error),
+                    // The client must learn that the writes of the earlier turns are stored.
+                    Err(error) => (0..count)
+                        .map(|_| Err(ServiceError::Unavailable(error.to_string())))
+                        .collect(),
+                };
+                reply_bytes += result.reply_bytes;
+                replies.append(&mut result.replies);
+                if reply_bytes >= MAX_REPLY_BYTES {
+                    result.full = Some(Full::Replies);
+                }
+                if !matches!(result.full, Some(Full::Turn)) {
+                    return Ok(CommitResult { replies, ..result });
+                }
+                writes = result.rest;
+            }
         })
     }
 
@@ -63,44 +89,8 @@ impl ReplicaWrites for LocalReplicas {
 }
 
 impl LocalReplicas {
-    /// Like [`Self::commit_here`]. The writes of a user take one commit for each turn that they
-    /// need.
-    async fn commit_in_turns(
-        &self,
-        request: &WriteRequest<'_>,
-        mut writes: WriteList,
-    ) -> Result<CommitResult, ServiceError> {
-        let caller = request.caller;
-        let Some(account) = &caller.account else {
-            return self.commit_here(request, writes).await;
-        };
-        let mut replies = Vec::new();
-        let mut reply_bytes = 0;
-        loop {
-            let _turn = account.writer.acquire().await;
-            let count = writes.len();
-            let mut result = match self.commit_here(request, writes).await {
-                Ok(result) => result,
-                Err(error) if replies.is_empty() => return Err(error),
-                // The client must learn that the writes of the earlier turns are stored.
-                Err(error) => (0..count)
-                    .map(|_| Err(ServiceError::Unavailable(error.to_string())))
-                    .collect(),
-            };
-            reply_bytes += result.reply_bytes;
-            replies.append(&mut result.replies);
-            if reply_bytes >= MAX_REPLY_BYTES {
-                result.full = Some(Full::Replies);
-            }
-            if !matches!(result.full, Some(Full::Turn)) {
-                return Ok(CommitResult { replies, ..result });
-            }
-            writes = result.rest;
-        }
-    }
-
-    /// Hands writes to the writer thread of this node.
-    async fn commit_here(
+    /// Queues writes for one commit of the writer thread, and waits until it is durable.
+    async fn queue_commit(
         &self,
         request: &WriteRequest<'_>,
         writes: WriteList,
