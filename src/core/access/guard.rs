@@ -16,7 +16,7 @@ use std::{
 };
 
 use grapevine_model::{
-    Bearer, Grant, GrantId, LeafScope, PartitionId, PartitionState, closed_id, is_closed,
+    Bearer, Grant, GrantId, LeafScope, PartitionId, PartitionState, Role, closed_id, is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{Snapshot, Store, StoreError};
@@ -65,6 +65,21 @@ impl Principal {
             id @ GrantId::Token(_) => id.to_string(),
             GrantId::User(_) => grant.name().to_owned(),
         })
+    }
+
+    /// Returns true if the token is one for public web pages, which everybody may know.
+    #[must_use]
+    pub fn is_public(&self) -> bool {
+        matches!(self, Self::By(grant) if grant.role() == Role::Add)
+    }
+
+    /// Returns the user of a JWT, if somebody could share a folder with them.
+    #[must_use]
+    pub fn possible_member(&self) -> Option<&User> {
+        let Self::User(user) = self else {
+            return None;
+        };
+        (!user.shared_folders().is_empty()).then_some(user)
     }
 
     fn has_expired(&self, now_ms: u64) -> bool {

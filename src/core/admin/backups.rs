@@ -60,7 +60,7 @@ impl Backups {
             let detail = "another backup is being made; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
-        let audited = caller.begin(Role::Admin, "backup");
+        let audited = caller.audit().begin(Role::Admin, "backup");
         // A backup is not for another site, so it has no reports.
         let link = BundleLink {
             store: self.local.store.clone(),
@@ -116,7 +116,7 @@ impl Backups {
             .unwrap_or_else(|| Err("this node has not sent a backup to its end".to_owned()))
             .map_err(|detail| ServiceError::conflict(None, detail))?;
         let log = Arc::clone(&self.log);
-        let audited = caller.begin(Role::Admin, "backup confirm");
+        let audited = caller.audit().begin(Role::Admin, "backup confirm");
         let result = run_blocking(move || log.confirm(record)).await;
         let result = result.map_err(ServiceError::internal)?;
         audited.record(result.map_err(|error| {
@@ -153,7 +153,7 @@ impl Backups {
     }
 
     fn check_makes_backups(&self, caller: &Caller) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         if self.local.keyring.leaf().is_some() {
             let detail = "a leaf makes no backup, because it lacks the cluster secret; back up a \
                 hub. `grapevine bundle export` saves the writes of this leaf for the hubs";

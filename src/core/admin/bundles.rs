@@ -56,10 +56,10 @@ impl Bundles {
         since: Option<&str>,
         recipient: Option<&str>,
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
-        caller.require(Role::Read)?;
-        caller.check_sees_cluster()?;
+        caller.rights().require(Role::Read)?;
+        caller.rights().check_sees_cluster()?;
         // A bundle can have all data, so the log records it like a backup, whoever asks for it.
-        let audited = caller.begin(Role::Admin, "bundle export");
+        let audited = caller.audit().begin(Role::Admin, "bundle export");
         audited.record(self.begin_export(caller, since, recipient).await)
     }
 
@@ -88,8 +88,8 @@ impl Bundles {
 
     /// Returns a token for everything that this node holds.
     pub async fn token(&self, caller: &Caller) -> Result<BundleToken, ServiceError> {
-        caller.require(Role::Read)?;
-        caller.require_everything()?;
+        caller.rights().require(Role::Read)?;
+        caller.rights().require_everything()?;
         Ok(BundleToken {
             token: self.current_token().await,
         })
@@ -103,13 +103,13 @@ impl Bundles {
         file_key: Option<&str>,
     ) -> Result<BundleImport<'_>, ServiceError> {
         // A bundle is a way to meet the cluster. It needs the cluster secret, as a peer does.
-        let is_open = matches!(caller.principal(), Principal::Open);
+        let is_open = matches!(caller.principal, Principal::Open);
         if self.local.keyring.leaf().is_some() && file_key.is_none() {
             // A leaf takes only files that a hub has signed, so a shop needs no admin token.
-            caller.require(Role::Write)?;
-            caller.require_everything()?;
+            caller.rights().require(Role::Write)?;
+            caller.rights().require_everything()?;
         } else if !is_open || file_key.is_some() || self.local.cluster.unmet().is_none() {
-            caller.require(Role::Admin)?;
+            caller.rights().require(Role::Admin)?;
         }
         let file_key = file_key.map(|text| {
             let detail = "the key of a file must be 64 hexadecimal digits";
@@ -124,7 +124,7 @@ impl Bundles {
         Ok(BundleImport {
             bundles: self,
             file_key,
-            audited: caller.begin(Role::Admin, "bundle import"),
+            audited: caller.audit().begin(Role::Admin, "bundle import"),
             _permit: permit,
         })
     }

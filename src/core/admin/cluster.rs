@@ -58,7 +58,7 @@ pub struct ClusterAdmin {
 impl ClusterAdmin {
     /// Returns the state of the cluster. A user gets only the addresses for failover.
     pub async fn status(&self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
-        caller.check_not_public()?;
+        caller.rights().check_not_public()?;
         if caller.is_user() {
             return Ok(self.failover_status().await);
         }
@@ -131,7 +131,7 @@ impl ClusterAdmin {
         wait: Duration,
         only_live: bool,
     ) -> Result<Convergence, ServiceError> {
-        caller.check_sees_cluster()?;
+        caller.rights().check_sees_cluster()?;
         let until = Instant::now() + wait;
         let absence_period = if self.local.is_leaf() {
             LEAF_ABSENCE_PERIOD
@@ -231,11 +231,12 @@ impl ClusterAdmin {
         caller: &Caller,
         replica: ReplicaId,
     ) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         let _writing = self.local.begin_writing()?;
         let id = EntityId::new(Collection::Members, replica.to_string());
         let id = id.map_err(ServiceError::internal)?;
-        let audited = caller.begin(Role::Admin, "members forget").with_entity(&id);
+        let audited = caller.audit().begin(Role::Admin, "members forget");
+        let audited = audited.with_entity(&id);
         let mut members = self.cluster.known_members().await.into_iter();
         let hub = members.find(|member| member.replica == replica && !member.leaf);
         let forgotten = self.cluster.forget(replica).await;

@@ -69,15 +69,15 @@ impl NodeHealth {
 
 /// Returns the current log level of this node. Only admins may ask.
 pub fn log_level(caller: &Caller) -> Result<LogLevel, ServiceError> {
-    caller.require(Role::Admin)?;
+    caller.rights().require(Role::Admin)?;
     let level = Some(logging::level()?);
     Ok(LogLevel { level })
 }
 
 /// Sets the log level until the next restart.
 pub fn set_log_level(caller: &Caller, set: &LogLevel) -> Result<LogLevel, ServiceError> {
-    caller.require(Role::Admin)?;
-    let audited = caller.begin(Role::Admin, "log-level put");
+    caller.rights().require(Role::Admin)?;
+    let audited = caller.audit().begin(Role::Admin, "log-level put");
     let changed = logging::set_level(set.level.as_deref()).map_err(ServiceError::from);
     audited.record(changed)?;
     log_level(caller)

@@ -64,7 +64,7 @@ impl Invitations {
         let _writing = self.local.begin_writing()?;
         let secret = InvitationSecret::random();
         let id = InvitationId::new(&secret);
-        let audited = caller.begin(Role::Admin, "invitations create");
+        let audited = caller.audit().begin(Role::Admin, "invitations create");
         let audited = audited.with_entity(&id.entity_id());
         let registry = self.local.registry();
         let created = registry.invite(&secret, terms, self.local.now_ms()).await;
@@ -136,7 +136,7 @@ impl Invitations {
         let id = InvitationId::parse(id)
             .ok_or_else(|| registry_error(RegistryError::UnknownInvitation))?;
         let _writing = self.local.begin_writing()?;
-        let audited = caller.begin(Role::Admin, "invitations revoke");
+        let audited = caller.audit().begin(Role::Admin, "invitations revoke");
         let audited = audited.with_entity(&id.entity_id());
         let revoked = self.local.registry().revoke_invitation(id).await;
         audited.record(revoked.map_err(registry_error))
@@ -153,6 +153,7 @@ impl Invitations {
         let _writing = self.local.begin_writing()?;
         let id = EntityId::new(Collection::Members, leaf)?;
         let audited = caller
+            .audit()
             .begin(Role::Admin, "members lock-out")
             .with_entity(&id);
         let result = self.revoke_and_evict(leaf).await;

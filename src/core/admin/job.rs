@@ -42,7 +42,7 @@ impl Job<'_> {
     /// Returns a reader of all data. It shows the earlier writes of the admin. The job has its own
     /// entry in the audit log, so its reads have none.
     pub(crate) async fn reader(&self) -> Result<Reader, ServiceError> {
-        self.caller.check_valid()?;
+        self.caller.rights().check_valid()?;
         let reader = self.jobs.reads.read(self.caller, &self.session).await?;
         Ok(reader.without_read_audit())
     }

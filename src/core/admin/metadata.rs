@@ -48,7 +48,7 @@ impl DumpMetadata {
         name: &str,
         page: PageRequest,
     ) -> Result<Page, ServiceError> {
-        caller.check_sees_cluster()?;
+        caller.rights().check_sees_cluster()?;
         let collection = collection(name)?;
         let features = self.jobs.local.features.clone();
         features.require(collection)?;
@@ -77,8 +77,8 @@ impl DumpMetadata {
         session: Session,
         item: MetadataItem,
     ) -> Result<String, ServiceError> {
-        caller.require(Role::Admin)?;
-        caller.require_everything()?;
+        caller.rights().require(Role::Admin)?;
+        caller.rights().require_everything()?;
         let id = EntityId::new(collection(&item.collection)?, item.key)?;
         if id.collection() != Collection::Fences {
             let write = Write::new(id, Command::LoadMetadata(Box::new(item.data)));
@@ -92,7 +92,8 @@ impl DumpMetadata {
         let holder = dumped_fence(id.key(), token)?;
         let _writing = self.jobs.local.begin_writing()?;
         self.confirmations.check_concern(caller)?;
-        let audited = caller.begin(Role::Admin, "load metadata").with_entity(&id);
+        let audited = caller.audit().begin(Role::Admin, "load metadata");
+        let audited = audited.with_entity(&id);
         audited.record(
             self.jobs
                 .local

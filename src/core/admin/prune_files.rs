@@ -79,20 +79,21 @@ impl UnusedFiles {
         session: Session,
         body: PruneFilesBody,
     ) -> Result<(PruneFilesReport, String), ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         // A record under any prefix may name a file.
-        caller.require_all_data()?;
+        caller.rights().require_all_data()?;
         let now_ms = self.jobs.local.store.confirmed_clock().unix_ms();
+        let mut caller = caller.clone();
         // A damaged record may name a file.
-        let caller = &caller.clone().skip_damaged(false);
+        caller.skips_damaged = false;
         let mut pruner = Pruner {
             files: self,
-            job: self.jobs.begin(caller, session),
+            job: self.jobs.begin(&caller, session),
             body: &body,
             cutoff_ms: now_ms.saturating_sub(body.older_than.saturating_mul(1_000)),
             report: PruneFilesReport::default(),
         };
-        let audited = caller.begin(Role::Admin, "files prune");
+        let audited = caller.audit().begin(Role::Admin, "files prune");
         audited.record(pruner.run().await)?;
         let Pruner { job, report, .. } = pruner;
         if !body.dry_run {

@@ -37,7 +37,7 @@ impl Purges {
         session: Session,
         body: PurgeBody,
     ) -> Result<(PurgeReport, String), ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         let ranges = match (&body.prefix, &body.user) {
             (Some(prefix), None) => self.ranges_of_prefix(prefix)?,
             (None, Some(user)) => self.ranges_of_user(user).await?,
@@ -51,6 +51,7 @@ impl Purges {
         for range in &ranges {
             let subject = EntityId::new(range.collection, range.prefix.clone())?;
             let audited = caller
+                .audit()
                 .begin(Role::Admin, "users purge")
                 .with_entity(&subject);
             deleted += audited.record(self.purge_range(&mut job, range).await)?;

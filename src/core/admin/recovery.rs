@@ -118,7 +118,7 @@ impl Recovery<'_> {
         session: Session,
         file: File,
     ) -> Result<(RecoveryReport, String), ServiceError> {
-        let audited = self.caller.begin(Role::Admin, "recover");
+        let audited = self.caller.audit().begin(Role::Admin, "recover");
         audited.record(self.recover_all(session, file).await)
     }
 

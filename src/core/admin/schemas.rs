@@ -89,7 +89,8 @@ impl SchemaAdmin {
     ) -> Result<(), ServiceError> {
         let id = schema_id(prefix)?;
         let _writing = self.local.begin_writing()?;
-        let audited = caller.begin(Role::Admin, operation).with_entity(&id);
+        let audited = caller.audit().begin(Role::Admin, operation);
+        let audited = audited.with_entity(&id);
         let result = self
             .grants
             .for_request(caller.grant())
@@ -121,8 +122,8 @@ fn invalid_record(
 
 /// The prefixes of schemas can name the teams of other users.
 fn check_reads_schemas(caller: &Caller) -> Result<(), ServiceError> {
-    caller.require(Role::Read)?;
-    caller.check_sees_cluster()
+    caller.rights().require(Role::Read)?;
+    caller.rights().check_sees_cluster()
 }
 
 fn schema_id(prefix: &str) -> Result<EntityId, ServiceError> {
@@ -169,7 +170,7 @@ impl SchemaAdmin {
         text: &str,
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
-        reader.caller.require(Role::Admin)?;
+        reader.caller.rights().require(Role::Admin)?;
         let schema = compile(&reader.caller, prefix, text).await?;
         let prefix = schema.definition.prefix.literal_prefix().to_owned();
         let request = PageRequest { prefix, ..request };

@@ -28,7 +28,10 @@ impl Invitations {
         let id = EntityId::new(Collection::Members, name)?;
         let unknown = |_| registry_error(RegistryError::UnknownScope(name.to_owned()));
         let name = parse_name(name).map_err(unknown)?;
-        let audited = caller.begin(Role::Admin, "members scope").with_entity(&id);
+        let audited = caller
+            .audit()
+            .begin(Role::Admin, "members scope")
+            .with_entity(&id);
         let changed = self.local.registry().set_read_prefixes(name, read).await;
         Ok(scope_info(
             &audited.record(changed.map_err(registry_error))?,
@@ -54,7 +57,7 @@ impl Invitations {
             is_shared: body.shared,
             is_dry_run: body.dry_run,
         };
-        let audited = (!body.dry_run).then(|| caller.begin(Role::Admin, "members scope"));
+        let audited = (!body.dry_run).then(|| caller.audit().begin(Role::Admin, "members scope"));
         let result = self.local.registry().add_write_prefixes(request).await;
         let result = result.map_err(registry_error);
         let additions = match audited {

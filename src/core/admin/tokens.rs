@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use derive_more::Constructor;
 use grapevine_access::{GrantError, Grants, Principal, is_blocked};
-use grapevine_api::{NewToken, RevokeAllBody, TokenDraft, TokenInfo, TokenRights};
+use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
 use grapevine_data::{Caller, DataView, Page, PageRequest, Reader, ServiceError, to_api};
 use grapevine_model::{Bearer, Collection, Grant, GrantId, LeafBinding, Role};
 use grapevine_requests::LocalNode;
@@ -108,7 +108,7 @@ impl Tokens {
     ) -> Result<TokenInfo, ServiceError> {
         self.local.require_hub_admin(caller)?;
         let _writing = self.local.begin_writing()?;
-        let audited = caller.begin(Role::Admin, "tokens confirm");
+        let audited = caller.audit().begin(Role::Admin, "tokens confirm");
         let audited = audited.with_entity(&id.entity_id());
         let confirmed = async {
             let grant = self.grants.find(id)?.ok_or_else(no_token)?;
@@ -135,7 +135,7 @@ impl Tokens {
 
     /// Lists the access tokens in the order of their ids.
     pub async fn list(&self, caller: &Caller, request: PageRequest) -> Result<Page, ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         let tokens = Reader::new(caller, DataView::Local(self.local.store.snapshot()));
         let epoch = self.grants.epoch()?;
         let grants = self.grants.clone();
@@ -150,7 +150,7 @@ impl Tokens {
 
     /// Returns an access token.
     pub fn get(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         let grant = self.grants.find(id)?.ok_or_else(no_token)?;
         let epoch = self.grants.epoch()?;
         Ok(info(&grant, grant.is_suspended(epoch)))
@@ -160,7 +160,7 @@ impl Tokens {
     pub async fn revoke(&self, caller: &Caller, id: GrantId) -> Result<(), ServiceError> {
         self.local.require_hub_admin(caller)?;
         let _writing = self.local.begin_writing()?;
-        let audited = caller.begin(Role::Admin, "tokens revoke");
+        let audited = caller.audit().begin(Role::Admin, "tokens revoke");
         let audited = audited.with_entity(&id.entity_id());
         audited.record(
             match self.grants.for_request(caller.grant()).revoke(id).await {
@@ -175,7 +175,7 @@ impl Tokens {
 impl Tokens {
     /// Returns the access token of the client. It says what the client may do.
     pub fn own_token(caller: &Caller) -> Result<TokenInfo, ServiceError> {
-        match caller.principal() {
+        match &caller.principal {
             Principal::By(grant) => Ok(info(grant, false)),
             Principal::User(user) => Ok(TokenInfo {
                 issuer: Some(user.issuer().to_owned()),
@@ -187,6 +187,15 @@ impl Tokens {
             }
         }
     }
+
+    /// Creates a ticket, with which the client opens live streams for a short time.
+    pub fn create_ticket(caller: &Caller) -> Result<Ticket, ServiceError> {
+        caller.rights().require(Role::Read)?;
+        let now_ms = caller.clock.unix_ms();
+        let (ticket, expires_ms) = caller.guard.ticket(&caller.principal, now_ms);
+        let expires_at = to_api::time(expires_ms);
+        Ok(Ticket { ticket, expires_at })
+    }
 }
 
 async fn audit_creation(
@@ -194,7 +203,7 @@ async fn audit_creation(
     operation: &'static str,
     creating: impl Future<Output = Result<(Grant, Bearer), GrantError>>,
 ) -> Result<NewToken, ServiceError> {
-    let mut audited = caller.begin(Role::Admin, operation);
+    let mut audited = caller.audit().begin(Role::Admin, operation);
     let result = creating.await.map_err(ServiceError::from);
     if let Ok((grant, _)) = &result {
         audited = audited.with_entity(&grant.id().entity_id());

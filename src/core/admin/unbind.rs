@@ -73,9 +73,9 @@ impl Unbinding {
             };
             // A dry run changes nothing, but its report names keys.
             let audited = if body.dry_run {
-                caller.begin_read("preview unbind")
+                caller.audit().begin_read("preview unbind")
             } else {
-                caller.begin(Role::Admin, operation)
+                caller.audit().begin(Role::Admin, operation)
             };
             let audited = audited.with_entity(&subject);
             let mut unbind = UnbindJob {

@@ -29,7 +29,7 @@ pub struct UserRules {
 impl UserRules {
     /// Returns the `limit` largest prefixes and this node's busiest users, and those with a rule.
     pub async fn report(&self, caller: &Caller, limit: usize) -> Result<UsersReport, ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         let prefixes = shortlist(self.usage.largest_prefixes().await?, limit, |info| {
             info.has_own_quota
         });
@@ -161,7 +161,8 @@ impl UserRules {
         value: Option<u64>,
     ) -> Result<(), ServiceError> {
         let _writing = self.local.begin_writing()?;
-        let audited = caller.begin(Role::Admin, operation).with_entity(&id);
+        let audited = caller.audit().begin(Role::Admin, operation);
+        let audited = audited.with_entity(&id);
         let result = self
             .grants
             .for_request(caller.grant())

@@ -78,11 +78,13 @@ pub use read::{
 };
 pub use recovery::{Comparison, RecoverCommand};
 pub use request::{
-    audit::AuditEntry,
+    audit::{AuditEntry, Auditor},
     caller::{Caller, author},
     clients::Clients,
+    limits::ClientLimits,
     long_read::{LongReads, begin_remote_read, replica_read},
     preconditions::{ListedTag, Preconditions, Tags},
+    rights::Rights,
     tag::Tag,
     tracker::{TrackedWrites, WriteTracker},
 };

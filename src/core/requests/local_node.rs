@@ -179,7 +179,7 @@ impl LocalNode {
     /// Refuses a client that is no admin, and every client of a leaf with a key. Hubs take no
     /// tokens, rules or members from such a leaf, so its change would be lost (invariant 42).
     pub fn require_hub_admin(&self, caller: &Caller) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        caller.rights().require(Role::Admin)?;
         if self.keyring.leaf().is_some() {
             let detail = "this node is a leaf, and only hubs manage the cluster; send the request \
                           to a hub, for example with `--node`";
@@ -208,8 +208,8 @@ impl LocalNode {
             ServiceError::SchemaViolation { .. } => drop(self.schema_refusals.inc()),
             ServiceError::QuotaExceeded {
                 is_allowance: true, ..
-            } => caller.note_refusal(LimitKind::Allowance),
-            ServiceError::QuotaExceeded { .. } => caller.note_refusal(LimitKind::Quota),
+            } => caller.limits().note_refusal(LimitKind::Allowance),
+            ServiceError::QuotaExceeded { .. } => caller.limits().note_refusal(LimitKind::Quota),
             _ => {}
         }
         if caller.is_user() {

@@ -69,7 +69,7 @@ impl Reads {
             let view = &reader.view;
             if matches!(view, DataView::Cluster(_)) {
                 // A refused client must not learn which partitions are reachable.
-                caller.check(id)?;
+                caller.rights().check(id)?;
                 view.resolve(|| {
                     if let Some(set) = SetKey::from_id(id) {
                         read_set(view, &set, reader.now_ms)?;
@@ -101,7 +101,7 @@ impl Reads {
         session: &Session,
         partitions: PartitionSet,
     ) -> Result<RequiredWrites, ServiceError> {
-        caller.require(Role::Read)?;
+        caller.rights().require(Role::Read)?;
         if session.token.is_none() {
             return Ok(RequiredWrites::default());
         }
@@ -146,7 +146,7 @@ impl Reads {
         reads: &mut ReadQueue,
         max_bytes: usize,
     ) -> Result<(Replies, usize), ServiceError> {
-        caller.require(Role::Read)?;
+        caller.rights().require(Role::Read)?;
         let needs = RequiredWrites::default();
         self.replicas
             .current()

@@ -116,8 +116,7 @@ impl Sessions {
 
     /// Returns a permit to wait, unless too many requests do.
     pub fn wait_permit(&self, caller: &Caller) -> Option<FairPermit> {
-        self.waiting
-            .try_acquire(caller.principal(), caller.source())
+        self.waiting.try_acquire(&caller.principal, caller.source())
     }
 
     /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes
@@ -132,7 +131,7 @@ impl Sessions {
     /// Notes that the writes for which a client has waited did exist. A visitor could cause that
     /// with its own counts, so public tokens are left out.
     fn reset_backoff(&self, caller: &Caller) {
-        if !caller.is_public() {
+        if !caller.principal.is_public() {
             lock(&self.sync_throttle).backoffs.remove(&caller.user_id());
         }
     }
@@ -159,7 +158,7 @@ impl Sessions {
         let Some(permit) = self.wait_permit(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             // A 429 would promise too much: other replicas may have stored a part of the request.
-            caller.note_refusal(LimitKind::Waits);
+            caller.limits().note_refusal(LimitKind::Waits);
             return Err(behind(detail.to_owned()));
         };
         let deadline = Instant::now() + self.token_wait;

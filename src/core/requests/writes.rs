@@ -72,7 +72,7 @@ impl Writes {
         session: &Session,
         mut writes: WriteList,
     ) -> Result<PendingWrites<'a>, ServiceError> {
-        caller.require(Role::Add)?;
+        caller.rights().require(Role::Add)?;
         authorize_all(&mut writes, caller);
         for write in writes.iter_mut().flatten() {
             self.posts.stamp_author(caller, write);

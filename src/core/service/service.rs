@@ -404,7 +404,7 @@ impl Service {
 
     /// Adds the metrics of all parts, the store, sync and gossip.
     pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
-        caller.check_sees_cluster()?;
+        caller.rights().check_sees_cluster()?;
         self.control.measure(out).await;
         self.invitations.measure(out).await;
         self.backups.measure(out);

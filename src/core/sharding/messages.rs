@@ -143,7 +143,7 @@ impl MessageBacklog for RemoteBacklog {
 
     fn read_page(self: Box<Self>, caller: &Caller) -> Fallible<'static, BacklogPage> {
         let Self(coordinator, call) = *self;
-        Box::pin(replica_read(caller.account(), async move {
+        Box::pin(replica_read(caller.account.clone(), async move {
             let (items, next) = coordinator.read_messages(call).await?;
             Ok((
                 items,

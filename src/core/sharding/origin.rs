@@ -31,7 +31,8 @@ impl Origin {
             grant: grant.map(|grant| (grant.id(), draft(grant))),
             now_ms: caller.clock.unix_ms(),
             region: region.map(str::to_owned),
-            address: (grant.is_none() || caller.is_public()).then(|| caller.source().client.ip()),
+            address: (grant.is_none() || caller.principal.is_public())
+                .then(|| caller.source().client.ip()),
         }
     }
 

@@ -47,7 +47,7 @@ impl Coordinator {
         let deadline = Instant::now() + self.sessions.token_wait;
         let permit = self.sessions.wait_permit(caller);
         let Some(permit) = permit else {
-            caller.note_refusal(LimitKind::Waits);
+            caller.limits().note_refusal(LimitKind::Waits);
             return Err(lacking());
         };
         let mut commits = self.local.store.changes();

@@ -177,7 +177,7 @@ impl ReplicaReads for ShardedReplicas {
         search: MapSearch,
     ) -> Fallible<'a, Matches> {
         let coordinator = Arc::clone(&self.coordinator);
-        Box::pin(replica_read(caller.account(), async move {
+        Box::pin(replica_read(caller.account.clone(), async move {
             let call = |partitions| SearchCall {
                 needs: needs.within(partitions),
                 search: MapSearch {
@@ -270,7 +270,7 @@ impl ReplicaChanges for ShardedReplicas {
         let coordinator = Arc::clone(&self.coordinator);
         Box::pin(async move {
             let read = async move { coordinator.read_page(page).await };
-            let page = replica_read(caller.account(), read).await?;
+            let page = replica_read(caller.account.clone(), read).await?;
             caller.long_read(|| Ok(render(page))).await
         })
     }

@@ -153,7 +153,7 @@ impl ServiceCall for WriteCall {
 impl Handler<WriteCall> for WriteServer {
     async fn handle(&self, call: WriteCall) -> Result<<WriteCall as Call>::Response, ServiceError> {
         let caller = call.options.origin.caller(&self.reads.clients);
-        let account = caller.account();
+        let account = caller.account.clone();
         let work = pin!(async {
             let writes = try_map(call.writes.0, |write| write.decode(&self.local.features))?;
             let response = self.run(call.options, caller, writes).await?;
@@ -346,7 +346,7 @@ impl WriteServer {
                 let writes = mem::take(&mut pending);
                 let context = context.clone();
                 let remote = remote.clone();
-                let account = caller.account();
+                let account = caller.account.clone();
                 let commit = self
                     .local
                     .store

@@ -185,7 +185,7 @@ impl Output {
         let mut read = 0;
         data.list(&listing, &mut |id, entity| {
             read += 1;
-            let flow = if has_own_card(&entity) && self.client.caller.may_see(&id) {
+            let flow = if has_own_card(&entity) && self.client.caller.rights().may_see(&id) {
                 self.add_card(data, &card_name(id.key(), &entity), id.key(), &entity)
             } else {
                 ControlFlow::Continue(())
@@ -219,7 +219,7 @@ impl Output {
     ) -> Result<(), ServiceError> {
         let Some(id) = contact_id(group)
             .ok()
-            .filter(|id| self.client.caller.may_see(id))
+            .filter(|id| self.client.caller.rights().may_see(id))
         else {
             return Ok(());
         };
@@ -253,11 +253,11 @@ impl Output {
         for name in names.by_ref().take(READ_AHEAD_CARDS) {
             let id = card_id(&name)
                 .ok()
-                .filter(|id| self.client.caller.may_see(id));
+                .filter(|id| self.client.caller.rights().may_see(id));
             let entity = id.as_ref().map(|id| data.entity(id)).transpose()?;
             let entity = entity.flatten().unwrap_or_default();
             if let Some(id) = &id {
-                self.audited = self.client.caller.begin_read("get").with_entity(id);
+                self.audited = self.client.caller.audit().begin_read("get").with_entity(id);
             }
             let id = id.as_ref().map_or("", EntityId::key);
             let flow = self.add_card(data, &name, id, &entity);
@@ -344,6 +344,7 @@ impl Client {
         // For several ranges, it reads all cards and leaves out the others.
         let prefix = match self
             .caller
+            .rights()
             .narrow_list(Collection::Contacts, "")?
             .as_slice()
         {
@@ -351,7 +352,7 @@ impl Client {
             _ => String::new(),
         };
         let begin_read = |operation| {
-            let audited = self.caller.begin_read(operation);
+            let audited = self.caller.audit().begin_read(operation);
             audited.with_prefix(Some(Collection::Contacts), &prefix)
         };
         let audited = match request {

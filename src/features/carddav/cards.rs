@@ -40,8 +40,8 @@ pub(crate) struct AddressBook {
 impl Client {
     /// Returns what a program sees of the address book as a whole.
     pub(crate) async fn card_book(&self) -> Result<AddressBook, ServiceError> {
-        self.caller.require(Role::Read)?;
-        self.caller.narrow_list(Collection::Contacts, "")?;
+        self.caller.rights().require(Role::Read)?;
+        self.caller.rights().narrow_list(Collection::Contacts, "")?;
         // With a layout, the vectors and the name arrive in one round of calls.
         let id = book_id();
         let all = Filter::default().selection(&self.caller);
@@ -53,7 +53,7 @@ impl Client {
         let digests = PartitionId::user_partitions().map(|id| view.state.partition(id).digest);
         let state = digests.fold(0, u128::wrapping_add);
         let name = book_name(&book);
-        let grant = self.caller.principal().grant();
+        let grant = self.caller.principal.grant();
         let holder = grant
             .map(|grant| grant.name().to_owned())
             .unwrap_or_default();
@@ -80,7 +80,7 @@ impl Client {
         version: CardVersion,
     ) -> Result<(Tag, String), ServiceError> {
         let id = card_id(name)?;
-        let mut audited = self.caller.begin_read("get").with_entity(&id);
+        let mut audited = self.caller.audit().begin_read("get").with_entity(&id);
         let card = self.read_card(&id, version).await;
         audited.add_items(card.is_ok().into());
         audited.record(card)
@@ -98,8 +98,8 @@ impl Client {
         id: &EntityId,
         version: CardVersion,
     ) -> Result<(Tag, String), ServiceError> {
-        self.caller.require(Role::Read)?;
-        self.caller.check(id)?;
+        self.caller.rights().require(Role::Read)?;
+        self.caller.rights().check(id)?;
         let (data, entity) = self.reads.view_entity(id).await?;
         data.resolve(|| {
             let card = ServedCard::read(&data, self, id.key(), &entity)?.ok_or_else(no_card)?;
@@ -111,6 +111,7 @@ impl Client {
     /// Gives the address book a name, or takes it away.
     pub(crate) async fn name_card_book(&self, name: Option<String>) -> Result<(), ServiceError> {
         self.caller
+            .rights()
             .check_all_for(Role::Write, Collection::Contacts, "")?;
         let id = book_id();
         let command = CardCommand::NameBook(name);
@@ -128,7 +129,7 @@ impl Client {
         preconditions: Preconditions,
     ) -> Result<CardWritten, ServiceError> {
         let id = card_id(name)?;
-        self.caller.check(&id)?;
+        self.caller.rights().check(&id)?;
         let sender = |returned: Option<&CardTag>| CardSender {
             program: self.program.clone(),
             condition: condition(&preconditions),
@@ -217,8 +218,8 @@ impl Client {
         let was_read = write.sender.tags().next().is_some() || !entity.is_empty();
         let merged_into = contact_with_id(data, named.key())?.map(contact_id);
         let merged_into = merged_into.transpose()?.filter(|id| id != named);
-        if let Some(id) =
-            merged_into.filter(|id| self.merges_cards && was_read && self.caller.may_see(id))
+        if let Some(id) = merged_into
+            .filter(|id| self.merges_cards && was_read && self.caller.rights().may_see(id))
         {
             write.redirect(named.key(), &entity);
             return Ok(id);
@@ -230,13 +231,14 @@ impl Client {
         if new_uid.is_some() {
             // A new `UID` is a second name of the contact, which no prefix limits.
             self.caller
+                .rights()
                 .check_all_for(Role::Write, Collection::Contacts, "")?;
         }
         let owner = uid.map(|uid| contact_with_uid(data, uid));
         let owner = owner.transpose()?.flatten().filter(|id| id != named.key());
         if let Some(owner) = owner.as_ref().filter(|_| !self.merges_cards) {
             let id = contact_id(owner.clone())?;
-            self.caller.check(&id)?;
+            self.caller.rights().check(&id)?;
             let name = card_name(owner, &data.entity(&id)?.unwrap_or_default());
             let detail = "another card of the address book has this UID";
             return Err(ServiceError::conflict(Some(&name), detail));
@@ -253,7 +255,9 @@ impl Client {
             return Ok(named.clone());
         };
         let stored = data.entity(&other)?.unwrap_or_default();
-        if entity.is_visible() || (self.caller.may_see(&other) && write.sent.describes(&stored)) {
+        if entity.is_visible()
+            || (self.caller.rights().may_see(&other) && write.sent.describes(&stored))
+        {
             write.redirect(named.key(), &entity);
             return Ok(other);
         }
@@ -269,7 +273,7 @@ impl Client {
         mut preconditions: Preconditions,
     ) -> Result<(), ServiceError> {
         let id = card_id(name)?;
-        self.caller.check_for(Role::Write, &id)?;
+        self.caller.rights().check_for(Role::Write, &id)?;
         let (entity, group) = self.read_group(&id).await?;
         if group.is_some() || !entity.is_visible() {
             // An earlier attempt may have deleted the card, and changed the members of its group.

@@ -82,6 +82,7 @@ impl Client {
         preconditions: &Preconditions,
     ) -> Result<CardWritten, ServiceError> {
         self.caller
+            .rights()
             .check_all_for(Role::Write, Collection::Contacts, "")?;
         // An earlier attempt may have changed the members.
         self.confirmations
@@ -152,6 +153,7 @@ impl Client {
         group: ContactGroup,
     ) -> Result<(), ServiceError> {
         self.caller
+            .rights()
             .check_all_for(Role::Write, Collection::Contacts, "")?;
         if !entity.is_visible() {
             // Only a stored card can be restored.

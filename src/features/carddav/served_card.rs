@@ -34,7 +34,8 @@ impl<'a> ServedCard<'a> {
         let caller = &client.caller;
         let mut group = load_group(data, id, entity)?;
         if let Some(group) = group.as_mut().filter(|_| caller.scope().is_limited()) {
-            let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
+            let may_see =
+                |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.rights().may_see(&id));
             group.members.retain(may_see);
         }
         let entity = client.contact_view(data, entity)?;

@@ -58,7 +58,7 @@ impl Contacts {
         group: Option<String>,
         ids: Option<BTreeSet<EntityId>>,
     ) -> Result<Export, ServiceError> {
-        caller.check_all(Collection::Contacts, "")?;
+        caller.rights().check_all(Collection::Contacts, "")?;
         let query = read_query(search)?;
         let needs = self
             .reads
@@ -120,6 +120,7 @@ impl Export {
             {
                 self.write(&id, &entity);
                 self.caller
+                    .audit()
                     .begin_read("export")
                     .with_entity(&id)
                     .end_read(1);

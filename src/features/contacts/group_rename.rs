@@ -21,8 +21,10 @@ impl Contacts {
         session: Session,
         rename: GroupRename,
     ) -> Result<String, ServiceError> {
-        caller.require(Role::Write)?;
-        caller.check_all_for(Role::Write, Collection::Contacts, "")?;
+        caller.rights().require(Role::Write)?;
+        caller
+            .rights()
+            .check_all_for(Role::Write, Collection::Contacts, "")?;
         // The background loop may update some members before this request does.
         self.confirmations
             .confirm_later(caller, PartitionSet::USER)?;

@@ -112,14 +112,16 @@ impl Contacts {
         Ok(ImportPermit {
             caller: caller.clone(),
             options,
-            audited: caller.begin(Role::Write, operation),
+            audited: caller.audit().begin(Role::Write, operation),
             _permit: permit,
         })
     }
 
     /// Checks the rights for an import or its undo, and limits how many of them run at once.
     fn acquire_import(&self, caller: &Caller) -> Result<OwnedSemaphorePermit, ServiceError> {
-        caller.check_all_for(Role::Write, Collection::Contacts, "")?;
+        caller
+            .rights()
+            .check_all_for(Role::Write, Collection::Contacts, "")?;
         drop(self.local.begin_writing()?);
         self.confirmations.check_concern(caller)?;
         let permit = self.imports.clone().try_acquire_owned();
@@ -205,6 +207,7 @@ impl Import {
         };
         self.permit
             .caller
+            .rights()
             .check_valid()
             .map_err(ServiceError::from)?;
         let (mut cards, stray_lines) = batch?;

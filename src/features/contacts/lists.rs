@@ -71,12 +71,12 @@ impl Contacts {
             let detail = "sort cannot be used with q: a search lists the best matches first";
             return Err(ServiceError::malformed("sort", detail));
         }
-        let ranges = caller.narrow_list(Collection::Contacts, "")?;
+        let ranges = caller.rights().narrow_list(Collection::Contacts, "")?;
         let sees_all = ranges == [Limit::prefix(Collection::Contacts, String::new())];
         let prefixes: String = ranges.into_iter().map(|range| range.prefix).collect();
         if !sees_all && (is_search || request.group.is_some()) {
             let detail = "a search or a group needs an access token for all contacts";
-            return Err(caller.refuse(None, detail.to_owned()));
+            return Err(caller.audit().refuse(None, detail.to_owned()));
         }
         let order = ContactOrder {
             by: request.sort.unwrap_or_default(),
@@ -133,7 +133,7 @@ impl Contacts {
         caller: &Caller,
         session: &Session,
     ) -> Result<ContactsSummary, ServiceError> {
-        caller.check_all(Collection::Contacts, "")?;
+        caller.rights().check_all(Collection::Contacts, "")?;
         let reader = self.reads.read(caller, session).await?;
         let summary = caller
             .long_read(move || Ok(summarize(&reader.view)?))
@@ -150,7 +150,7 @@ impl Contacts {
         after: Option<Vec<u8>>,
         limit: usize,
     ) -> Result<Page<Vec<u8>>, ServiceError> {
-        caller.check_all(Collection::Contacts, "")?;
+        caller.rights().check_all(Collection::Contacts, "")?;
         let after = decode_cursor(after.as_deref())?;
         let reader = self.reads.read(caller, session).await?;
         let audited = begin_book_read(caller, "duplicates");

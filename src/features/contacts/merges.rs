@@ -70,12 +70,12 @@ impl Contacts {
             let detail = "`other` must be the id of a different contact";
             return Err(ServiceError::malformed("other", detail));
         }
-        caller.check_for(Role::Write, &other)?;
+        caller.rights().check_for(Role::Write, &other)?;
         // An earlier attempt may have changed the other contact.
         self.confirmations
             .confirm_later(caller, other.partition().into())?;
         let command = command(OtherContact(other.clone()));
-        let audited = caller.begin(Role::Write, command.name());
+        let audited = caller.audit().begin(Role::Write, command.name());
         let audited = audited.with_entity(&other);
         let write = Write {
             id,

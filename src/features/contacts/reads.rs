@@ -80,7 +80,7 @@ impl Contacts {
         let names = NodeNames::read(&self.local, caller).await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
         let forgotten = self.local.store.history_limits().forgotten_before(now);
-        let audited = caller.begin_read("history").with_entity(&id);
+        let audited = caller.audit().begin_read("history").with_entity(&id);
         let page = caller.long_read(move || {
             let entity = reader.unaudited_entity(&id)?;
             let mut versions = read_history(&reader.view, &id)?;

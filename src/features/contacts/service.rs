@@ -61,6 +61,6 @@ pub(crate) fn page_item(item: &impl Serialize) -> Result<Option<Vec<u8>>, Servic
 
 /// Begins the entry of the audit log for a read of the whole address book.
 pub(crate) fn begin_book_read(caller: &Caller, operation: &'static str) -> AuditEntry {
-    let audited = caller.begin_read(operation);
+    let audited = caller.audit().begin_read(operation);
     audited.with_prefix(Some(Collection::Contacts), "")
 }

@@ -56,7 +56,7 @@ impl Contacts {
         (search, since): (&str, Timestamp),
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
-        caller.check_all(Collection::Contacts, "")?;
+        caller.rights().check_all(Collection::Contacts, "")?;
         let query = read_query(search)?;
         let reader = self.reads.read(caller, session).await?;
         let names = NodeNames::read(&self.local, caller).await?;
@@ -93,7 +93,7 @@ impl Contacts {
         session: Session,
         selection: TrashSelection,
     ) -> Result<(RestoreResult, String), ServiceError> {
-        caller.require(Role::Write)?;
+        caller.rights().require(Role::Write)?;
         let command = match selection {
             TrashSelection::Ids(_) => ContactCommand::RestoreDeleted,
             TrashSelection::Since { since, .. } => ContactCommand::RestoreSince(since),
@@ -134,7 +134,7 @@ impl Contacts {
         session: &Session,
         selection: TrashSelection,
     ) -> Result<(Vec<EntityId>, Option<String>), ServiceError> {
-        caller.check_all(Collection::Contacts, "")?;
+        caller.rights().check_all(Collection::Contacts, "")?;
         let reader = self.reads.read(caller, session).await?;
         reader
             .page(MAX_RESTORED_PER_REQUEST, move |reader| match &selection {

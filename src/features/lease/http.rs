@@ -127,7 +127,7 @@ async fn acquire(
     let key = request.idempotency_key()?;
     let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, &key]));
     let id = id.map_or_else(|| Uuid::now_v7().as_u128(), u128::from_be_bytes);
-    request.caller.require_all_data()?;
+    request.caller.rights().require_all_data()?;
     let body: AcquireBody = request.json().await?;
     // A waiter that has left would block the lease for its whole TTL.
     request.cancel_on_disconnect();
@@ -158,7 +158,7 @@ async fn renew(
     Path(name): Path<String>,
     mut request: ApiRequest,
 ) -> ApiResult {
-    request.caller.require_all_data()?;
+    request.caller.rights().require_all_data()?;
     let TokenBody { token } = request.json().await?;
     let renewed = leases.renew(&request.caller, name, FencingToken::new(token));
     ok_json(&renewed.await?)
@@ -182,7 +182,7 @@ async fn release(
     Path(name): Path<String>,
     mut request: ApiRequest,
 ) -> ApiResult {
-    request.caller.require_all_data()?;
+    request.caller.rights().require_all_data()?;
     let TokenBody { token } = request.json().await?;
     let released = leases.release(
         &request.caller,

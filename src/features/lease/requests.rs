@@ -112,7 +112,7 @@ impl Leases {
             let detail = "wait must be a whole number of seconds, at most 60";
             return Err(ServiceError::invalid("wait", detail));
         }
-        let audit = caller.begin(Role::Write, "leases acquire");
+        let audit = caller.audit().begin(Role::Write, "leases acquire");
         let last = read_holder(&*self.service.local.store.snapshot(), &name)?;
         let acquisition = AcquireRequest {
             // The voters continue above this fence, with one counter for all leases.
@@ -158,7 +158,11 @@ impl Leases {
             session = succession.session_of_new_holder(caller, session, &released) => session,
             error = renewal_loop => return Err(error),
         };
-        let session = caller.check_valid().map_err(Into::into).and(session);
+        let session = caller
+            .rights()
+            .check_valid()
+            .map_err(Into::into)
+            .and(session);
         if session.is_err() {
             let _ends_anyway = leasing.release(name, token, released.to_text()).await;
         }
@@ -194,7 +198,7 @@ impl Leases {
         token: FencingToken,
     ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
-        let audit = caller.begin(Role::Write, "leases release");
+        let audit = caller.audit().begin(Role::Write, "leases release");
         let session_token = session.token.unwrap_or_default();
         let succession = self.succession();
         let result = async {
@@ -225,9 +229,9 @@ impl Leases {
         request: PageRequest,
         render: impl Fn(&Lease) -> Result<Vec<u8>, ServiceError>,
     ) -> Result<Page, ServiceError> {
-        caller.check_sees_cluster()?;
-        caller.require_all_data()?;
-        let audit = caller.begin_read("leases list");
+        caller.rights().check_sees_cluster()?;
+        caller.rights().require_all_data()?;
+        let audit = caller.audit().begin_read("leases list");
         let mut audit = audit.with_prefix(Some(Collection::Fences), &request.prefix);
         let after = request.after.unwrap_or_default();
         let max = u32::try_from(request.limit).unwrap_or(u32::MAX);
@@ -271,8 +275,8 @@ impl Leases {
 
     /// Returns the voters that keep the leases.
     pub async fn voters(&self, caller: &Caller) -> Result<Voters, ServiceError> {
-        caller.check_sees_cluster()?;
-        caller.require_all_data()?;
+        caller.rights().check_sees_cluster()?;
+        caller.rights().require_all_data()?;
         self.service.local.require_cluster()?;
         let status = self.leasing.status().await;
         let voters = status.voters.into_iter().map(|voter| Voter {
@@ -302,7 +306,7 @@ impl Leases {
     ) -> Result<Voters, ServiceError> {
         self.service.local.require_hub_admin(caller)?;
         self.service.local.require_cluster()?;
-        let audit = caller.begin(Role::Admin, "voters put");
+        let audit = caller.audit().begin(Role::Admin, "voters put");
         let min_token = FencingToken::new(body.min_token);
         let result = self
             .leasing
@@ -366,7 +370,7 @@ impl Leases {
 impl LeaseListener {
     /// Waits for the next event. [`LeaseEvent::End`] is the last.
     pub async fn next(&mut self) -> LeaseEvent {
-        if self.caller.check_valid().is_err() {
+        if self.caller.rights().check_valid().is_err() {
             return LeaseEvent::End;
         }
         let Leases { service, leasing } = &*self.leases;
@@ -377,7 +381,7 @@ impl LeaseListener {
         };
         let observed = leasing.observe(self.name.clone(), self.seen, wait);
         match service.local.unless_closing(observed).await {
-            Ok(Ok(active)) if self.caller.check_valid().is_ok() => {
+            Ok(Ok(active)) if self.caller.rights().check_valid().is_ok() => {
                 let token = active.as_ref().map(|active| active.lease.token);
                 if self.has_begun && self.seen == token {
                     return LeaseEvent::Heartbeat;
@@ -396,6 +400,6 @@ impl LeaseListener {
 
 /// Begins the entry of the audit log for a read of the lease `name`.
 fn begin_read(caller: &Caller, operation: &'static str, name: &str) -> AuditEntry {
-    let audit = caller.begin_read(operation);
+    let audit = caller.audit().begin_read(operation);
     audit.with_key(Some(Collection::Fences), name)
 }

@@ -302,7 +302,7 @@ async fn access_ended(user: Option<Caller>) {
     let Some(user) = user else {
         return std::future::pending().await;
     };
-    while user.check_valid().is_ok() {
+    while user.rights().check_valid().is_ok() {
         sleep(ACCESS_CHECK_PERIOD).await;
     }
 }

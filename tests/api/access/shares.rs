@@ -41,7 +41,7 @@ fn admit(world: &World, token: &str) -> Caller {
 
 /// Takes the whole share of a user, except for `free` units.
 fn take_share(user: &Caller, kind: LimitKind, free: usize) -> SharePermit {
-    let mut permit = user.share(kind);
+    let mut permit = user.limits().share(kind);
     let mut units = 0;
     for bit in (0..30).rev() {
         if permit.resize(units + (1 << bit)).is_ok() {
@@ -234,7 +234,7 @@ async fn the_wait_for_a_turn_does_not_make_an_offline_edit_later() {
     let world = World::set(|_| {}).await;
     let admin = world.first().await;
     let ann = world.limited(&admin, "write", "kv", "a").await;
-    let account = admit(&world, &ann).account().expect("Ann is a user");
+    let account = admit(&world, &ann).account.expect("Ann is a user");
     account.handlers.charge(Duration::from_millis(500));
     let service = world.nodes[0].service();
     let now = service.local.now_ms();

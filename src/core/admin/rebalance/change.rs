@@ -37,7 +37,8 @@ impl Layouts {
         Box::pin(async move {
             self.local.require_hub_admin(caller)?;
             self.local.require_cluster()?;
-            let audited = (!body.dry_run).then(|| caller.begin(Role::Admin, "cluster rebalance"));
+            let audited =
+                (!body.dry_run).then(|| caller.audit().begin(Role::Admin, "cluster rebalance"));
             let plan = match &body.replace {
                 Some(_) if body.replication_factor.is_some() || !body.accept_loss.is_empty() => {
                     Err(ServiceError::invalid(
@@ -64,10 +65,10 @@ impl Layouts {
         wait: Duration,
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
-            caller.require(Role::Admin)?;
+            caller.rights().require(Role::Admin)?;
             self.local.require_cluster()?;
             self.local.check_clock()?;
-            let audited = caller.begin(Role::Admin, "cluster leave");
+            let audited = caller.audit().begin(Role::Admin, "cluster leave");
             let until = Instant::now() + wait;
             let left = async {
                 self.move_partitions(until).await?;

@@ -106,7 +106,7 @@ impl Layouts {
     }
 
     async fn listed_members(&self, caller: &Caller) -> Result<Vec<LayoutMember>, ServiceError> {
-        caller.check_sees_cluster()?;
+        caller.rights().check_sees_cluster()?;
         self.local.require_cluster()?;
         let entries = self.local.member_entries().await?;
         Ok(entries.into_values().map(layout_member).collect())

@@ -47,7 +47,7 @@ impl SecretRotation {
         }
         let mut rotation = current_rotation(hubs.states.values().copied());
         if hubs.blockers.is_empty() {
-            let audited = caller.begin(Role::Admin, "secret rotate");
+            let audited = caller.audit().begin(Role::Admin, "secret rotate");
             rotation = audited.record(match rotation {
                 Some(rotation) => hubs.advance(rotation).await.map(|()| Some(rotation)),
                 None => hubs.begin().await,

@@ -45,8 +45,8 @@ impl Reader {
     /// Returns an entity; an empty one if nothing is stored.
     pub fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
         let entity = self.unaudited_entity(id)?;
-        if self.caller.is_audited(Role::Read) {
-            let audited = self.caller.begin_read("get").with_entity(id);
+        if self.caller.audit().records(Role::Read) {
+            let audited = self.caller.audit().begin_read("get").with_entity(id);
             audited.end_read(entity.is_visible().into());
         }
         Ok(entity)
@@ -55,7 +55,7 @@ impl Reader {
     /// Like [`Self::entity`], for one step of a read that has its own entry in the audit log.
     #[inline]
     pub fn unaudited_entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
-        self.caller.check(id)?;
+        self.caller.rights().check(id)?;
         Ok(self.view.entity(id)?.unwrap_or_default())
     }
 
@@ -86,8 +86,11 @@ impl Reader {
         + Send
         + 'static,
     ) -> Result<Page, ServiceError> {
-        let ranges = self.caller.narrow_list(collection, &request.prefix)?;
-        let audited = self.caller.begin_read("list");
+        let ranges = self
+            .caller
+            .rights()
+            .narrow_list(collection, &request.prefix)?;
+        let audited = self.caller.audit().begin_read("list");
         let audited = audited.with_prefix(Some(collection), &request.prefix);
         let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);

@@ -8,11 +8,59 @@
 //! A refused request has an entry with the operation `access`, because it is refused before its
 //! operation begins.
 
-use grapevine_access::{Principal, RequestSource};
+use grapevine_access::{Account, Principal, RequestSource};
 use grapevine_config::AuditLog;
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, Role};
 
 use crate::{Page, ServiceError};
+
+/// Begins the entries of one client. [`Caller::audit`](crate::Caller::audit) returns it.
+pub struct Auditor<'a> {
+    pub(super) log: AuditLog,
+    pub(super) source: &'a RequestSource,
+    pub(super) principal: &'a Principal,
+    /// Limits the rate at which the refusals of a user are logged.
+    pub(super) account: Option<&'a Account>,
+}
+
+impl Auditor<'_> {
+    /// Returns true if the log records operations that need `role`.
+    #[must_use]
+    #[inline]
+    pub fn records(&self, role: Role) -> bool {
+        match self.log {
+            AuditLog::Off => false,
+            AuditLog::Admin => role == Role::Admin,
+            AuditLog::Writes => role >= Role::Write,
+            AuditLog::Reads => true,
+        }
+    }
+
+    /// Begins an operation that needs `role`.
+    #[inline]
+    pub fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
+        if self.records(role) {
+            AuditEntry::new(self.source, Some(self.principal), operation)
+        } else {
+            AuditEntry::default()
+        }
+    }
+
+    /// Begins a read whose result goes to the client.
+    #[inline]
+    pub fn begin_read(&self, operation: &'static str) -> AuditEntry {
+        self.begin(Role::Read, operation)
+    }
+
+    /// Returns the error for a request that the token does not allow, and logs the refusal.
+    #[must_use]
+    pub fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
+        if self.account.is_none_or(Account::may_audit_refusal) {
+            refused(self.log, self.source, Some(self.principal), id);
+        }
+        ServiceError::Forbidden(detail)
+    }
+}
 
 /// An operation of a client, with its entry in the log. The entry is written when this value is
 /// dropped, so a cancelled request has one too.
@@ -38,11 +86,7 @@ struct Line {
 
 impl AuditEntry {
     #[cold]
-    pub(crate) fn new(
-        source: &RequestSource,
-        principal: Option<&Principal>,
-        operation: &'static str,
-    ) -> Self {
+    fn new(source: &RequestSource, principal: Option<&Principal>, operation: &'static str) -> Self {
         Self(Some(Box::new(Line {
             source: source.clone(),
             principal: principal.cloned(),

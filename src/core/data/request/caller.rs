@@ -1,23 +1,21 @@
-//! The client of a request: its rights, and where the request comes from.
+//! The client of a request: who it is, and where the request comes from.
+//!
+//! A [`Caller`] owns this state. [`Rights`], [`Auditor`] and [`ClientLimits`] each borrow the part
+//! that they need, so a request clones nothing to use them.
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use grapevine_access::{
-    AccessEnded, Account, Guard, LimitExceeded, LimitKind, Principal, RequestSource, SharePermit,
-    User,
+    Account, Guard, LimitExceeded, LimitKind, Principal, RequestSource, SharePermit,
 };
-use grapevine_api::Ticket;
 use grapevine_config::AuditLog;
-use grapevine_model::{
-    Collection, EntityId, Grant, GrantDraft, GrantId, Limit, Right, Role, Scope, ScopePrefixes,
-    SharedFolder,
-};
+use grapevine_model::{Grant, GrantDraft, GrantId, Right, Scope};
 use grapevine_store::WriteMode;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
 
-use crate::{AuditEntry, Clients, LongReads, ServiceError, WriteTracker, request::audit, to_api};
+use crate::{Auditor, ClientLimits, Clients, LongReads, Rights, ServiceError, WriteTracker};
 
-/// A client that was admitted, with its rights. Every operation of the service checks them.
+/// A client that was admitted. Every operation of the service checks its [`Self::rights`].
 #[derive(Clone)]
 pub struct Caller {
     /// The identity of the client, from which its rights follow.
@@ -25,7 +23,7 @@ pub struct Caller {
     /// The grant of `principal`, with the shared folders that this request has named.
     pub(super) extended_grant: Option<Arc<Grant>>,
     pub(crate) source: RequestSource,
-    /// `None` if the client is no user.
+    /// The rate, the shares and the turns of a user; `None` for any other client.
     pub account: Option<Arc<Account>>,
     /// Streams and long responses have a clone of their caller, so they count until they end.
     pub(crate) connection: Option<Arc<SharePermit>>,
@@ -63,10 +61,40 @@ impl Caller {
         }
     }
 
-    /// Returns how the client was admitted.
+    /// Returns the checks of what the client may do.
     #[must_use]
-    pub const fn principal(&self) -> &Principal {
-        &self.principal
+    #[inline]
+    pub fn rights(&self) -> Rights<'_> {
+        Rights {
+            principal: &self.principal,
+            grant: self.grant().map(Arc::as_ref),
+            scope: self.scope(),
+            guard: &self.guard,
+            clock: &*self.clock,
+            auditor: self.audit(),
+        }
+    }
+
+    /// Returns the access to the audit log for the operations of the client.
+    #[must_use]
+    #[inline]
+    pub fn audit(&self) -> Auditor<'_> {
+        Auditor {
+            log: self.audit,
+            source: &self.source,
+            principal: &self.principal,
+            account: self.account.as_deref(),
+        }
+    }
+
+    /// Returns the client's shares of the budgets of this node.
+    #[must_use]
+    pub fn limits(&self) -> ClientLimits<'_> {
+        ClientLimits {
+            principal: &self.principal,
+            account: self.account.as_ref(),
+            refusals: self.guard.refusals(),
+        }
     }
 
     /// Returns the address of the client, and the id of its request.
@@ -97,23 +125,6 @@ impl Caller {
         (grant.scope().is_limited() || is_of_scoped_leaf).then(|| grant.id())
     }
 
-    /// Returns the user of a JWT, if somebody could share a folder with them.
-    #[must_use]
-    pub fn possible_member(&self) -> Option<&User> {
-        let Principal::User(user) = &self.principal else {
-            return None;
-        };
-        (!user.shared_folders().is_empty()).then_some(user)
-    }
-
-    /// Returns the folder of a key or a prefix, if only a share could give `role` there.
-    #[must_use]
-    pub fn needed_folder(&self, role: Role, key: &str) -> Option<SharedFolder> {
-        let folder = self.possible_member()?.shared_folders().folder_of(key)?;
-        let allows = |collection: &Collection| self.scope().allows_prefix(role, *collection, key);
-        (!folder.collections.iter().all(allows)).then_some(folder)
-    }
-
     /// Adds the rights that the guards of folders give to this user, for this request.
     pub fn add_rights(&mut self, added: impl IntoIterator<Item = Right>) {
         let Some(grant) = self.grant() else {
@@ -132,61 +143,23 @@ impl Caller {
         self.extended_grant = Some(Arc::new(extended));
     }
 
-    /// Returns the rate, the shares and the turns of the client, if it is a user.
-    #[must_use]
-    pub fn account(&self) -> Option<Arc<Account>> {
-        self.account.clone()
-    }
-
     /// Runs `read`, which may block, on a thread of its own. A node runs only a few such reads at
     /// once, and one for each user.
     pub fn long_read<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
     ) -> BoxFuture<'static, Result<T, ServiceError>> {
-        self.long_reads.clone().run(self.account(), read)
-    }
-
-    /// Returns an empty permit for the client's share of a budget. It limits only users.
-    #[must_use]
-    pub fn share(&self, kind: LimitKind) -> SharePermit {
-        self.account
-            .as_ref()
-            .map(|account| account.share(kind))
-            .unwrap_or_default()
+        self.long_reads.clone().run(self.account.clone(), read)
     }
 
     /// Counts a connection of a user, until this caller and its clones are dropped.
     pub fn count_connection(&mut self) -> Result<(), LimitExceeded> {
         if self.is_user() && self.connection.is_none() {
-            let mut permit = self.share(LimitKind::Connections);
+            let mut permit = self.limits().share(LimitKind::Connections);
             permit.resize(1)?;
             self.connection = Some(Arc::new(permit));
         }
         Ok(())
-    }
-
-    /// Logs and counts that a limit has refused this client.
-    pub fn note_refusal(&self, kind: LimitKind) {
-        match &self.account {
-            Some(account) => account.note_refusal(kind),
-            None => self
-                .guard
-                .refusals()
-                .note(kind, self.principal.user_name().as_deref()),
-        }
-    }
-
-    /// Notes that the client has its share already, and returns the error. A client that is no
-    /// user gets `node_error`, so that it tries another node.
-    #[must_use]
-    pub fn refuse_share(&self, kind: LimitKind, node_error: ServiceError) -> ServiceError {
-        self.note_refusal(kind);
-        if self.is_user() {
-            LimitExceeded(kind).into()
-        } else {
-            node_error
-        }
     }
 
     /// Sets the tracker that records the writes of this client until replicas confirm them.
@@ -196,204 +169,10 @@ impl Caller {
         self
     }
 
-    /// Makes the lists and exports of this client leave damaged entities out, instead of failing.
-    #[must_use]
-    pub const fn skip_damaged(mut self, skips_damaged: bool) -> Self {
-        self.skips_damaged = skips_damaged;
-        self
-    }
-
     /// Returns the tracker of the client's writes, if it has one.
     #[must_use]
     pub const fn tracker(&self) -> Option<&WriteTracker> {
         self.tracker.as_ref()
-    }
-
-    /// Creates a ticket, with which the client opens live streams for a short time.
-    pub fn create_ticket(&self) -> Result<Ticket, ServiceError> {
-        self.require(Role::Read)?;
-        let (ticket, expires_ms) = self.guard.ticket(&self.principal, self.clock.unix_ms());
-        let expires_at = to_api::time(expires_ms);
-        Ok(Ticket { ticket, expires_at })
-    }
-
-    /// Returns an error if the client would not be admitted any more.
-    pub fn check_valid(&self) -> Result<(), AccessEnded> {
-        let now_ms = self.clock.unix_ms();
-        let is_valid = self.guard.still_admits(&self.principal, now_ms);
-        is_valid.then_some(()).ok_or(AccessEnded)
-    }
-
-    /// Refuses a client whose token has `role`, or a higher one, for no key.
-    pub fn require(&self, role: Role) -> Result<(), ServiceError> {
-        match self.grant() {
-            // A folder may give the role. The check of each key decides that.
-            Some(_) if role <= Role::Write && self.possible_member().is_some() => Ok(()),
-            Some(grant) if grant.role() < role => {
-                let own = grant.role();
-                // A batch needs only `add` to begin, but most of its writes need more.
-                let higher = if role == Role::Add { " or write" } else { "" };
-                let detail = format!(
-                    "this request needs a token with the role {role}{higher}; the role of this \
-                     token is {own}"
-                );
-                Err(self.refuse(None, detail))
-            }
-            None if role == Role::Admin && matches!(self.principal, Principal::Open) => {
-                self.require_open_cluster()
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// Like [`Self::require`], but also refuses a user whom only an unnamed folder may give `role`.
-    pub(crate) fn require_any_key(&self, role: Role) -> Result<(), ServiceError> {
-        let limits = self.scope().limits(role);
-        let has_key = limits.is_none_or(|mut limits| limits.next().is_some());
-        self.ensure_token(has_key, role, None)
-    }
-
-    /// A client without a token is an admin only if the cluster is known to have no tokens.
-    fn require_open_cluster(&self) -> Result<(), ServiceError> {
-        if !self.guard.knows_tokens() {
-            let detail = "this node has not met its cluster, which may need a token with the role \
-                admin for this request; /readyz says what the node waits for";
-            return Err(ServiceError::Unavailable(detail.to_owned()));
-        }
-        // The tokens may have arrived while the client was sending its request.
-        let detail = "this request needs a token with the role admin";
-        self.check_valid()
-            .map_err(|_| self.refuse(None, detail.to_owned()))
-    }
-
-    /// Refuses a client whose token is limited to a part of the data.
-    pub fn require_everything(&self) -> Result<(), ServiceError> {
-        self.ensure_token(!self.scope().is_limited(), Role::Read, None)
-    }
-
-    /// Refuses a request that concerns the whole cluster, unless token and node have all data.
-    pub fn require_all_data(&self) -> Result<(), ServiceError> {
-        self.require_everything()?;
-        if self.guard.is_scoped() {
-            let detail =
-                "a leaf with a scope cannot serve this request; send it to a hub".to_owned();
-            return Err(self.refuse(None, detail));
-        }
-        Ok(())
-    }
-
-    /// Refuses to read an entity that the token does not allow.
-    pub fn check(&self, id: &EntityId) -> Result<(), ServiceError> {
-        self.check_for(Role::Read, id)
-    }
-
-    /// Refuses a client whose token does not have `role` for an entity.
-    pub fn check_for(&self, role: Role, id: &EntityId) -> Result<(), ServiceError> {
-        self.require(role)?;
-        self.ensure(role, Some(id), |scope, role| scope.allows(role, id))
-    }
-
-    /// Returns true if the client may read an entity.
-    #[must_use]
-    pub fn may_see(&self, id: &EntityId) -> bool {
-        self.scope().allows(Role::Read, id)
-            && self.guard.own_scope().is_none_or(|leaf| leaf.may_read(id))
-    }
-
-    /// Refuses to read the keys of `collection` that begin with `prefix`, unless the token allows
-    /// all of them.
-    pub fn check_all(&self, collection: Collection, prefix: &str) -> Result<(), ServiceError> {
-        self.check_all_for(Role::Read, collection, prefix)
-    }
-
-    /// Like [`Self::check_all`], for an operation that needs `role`.
-    pub fn check_all_for(
-        &self,
-        role: Role,
-        collection: Collection,
-        prefix: &str,
-    ) -> Result<(), ServiceError> {
-        self.require(role)?;
-        self.ensure(role, None, |scope, role| {
-            scope.allows_prefix(role, collection, prefix)
-        })
-    }
-
-    /// Refuses access to `collection` if the token allows nothing in it.
-    pub fn check_collection(&self, collection: Collection) -> Result<(), ServiceError> {
-        if !collection.is_of_users() {
-            return self.require_everything();
-        }
-        self.ensure(Role::Read, None, |scope, role| {
-            scope.overlaps(role, collection)
-        })
-    }
-
-    /// Returns true if the token is one for public web pages, which everybody may know.
-    #[must_use]
-    pub fn is_public(&self) -> bool {
-        matches!(&self.principal, Principal::By(grant) if grant.role() == Role::Add)
-    }
-
-    /// Refuses to show the state of the cluster to a user.
-    pub fn check_sees_cluster(&self) -> Result<(), ServiceError> {
-        self.check_not_public()?;
-        self.require_everything()
-    }
-
-    /// Refuses a token for public web pages.
-    pub fn check_not_public(&self) -> Result<(), ServiceError> {
-        if self.is_public() {
-            let detail = "a token with the role add does not show the state of the cluster";
-            return Err(self.refuse(None, detail.to_owned()));
-        }
-        Ok(())
-    }
-
-    /// Returns the ranges of `collection` under `prefix` that the token may read, sorted and
-    /// disjoint. Refuses a token that allows nothing in the collection.
-    pub fn narrow(&self, collection: Collection, prefix: &str) -> Result<Vec<Limit>, ServiceError> {
-        self.check_collection(collection)?;
-        let requested = Limit::prefix(collection, prefix.to_owned());
-        let rights = self.rights();
-        // A scope has no prefixes of the system. A leaf stores only its part of that data.
-        let Some(limits) = rights
-            .limits(Role::Read)
-            .filter(|_| collection.is_of_users())
-        else {
-            return Ok(vec![requested]);
-        };
-        let ranges = limits.filter_map(|limit| limit.intersection(&requested));
-        Ok(Limit::disjoint(ranges.collect()))
-    }
-
-    /// Like [`Self::narrow`], for a list of keys. A token for one key gets no list.
-    pub fn narrow_list(
-        &self,
-        collection: Collection,
-        prefix: &str,
-    ) -> Result<Vec<Limit>, ServiceError> {
-        let is_one_key = matches!(self.scope(), Scope::One(limit) if limit.is_exact);
-        self.ensure_token(!is_one_key, Role::Read, None)?;
-        self.narrow(collection, prefix)
-    }
-
-    /// Returns the ranges that the token may read, sorted and disjoint; `None` for all data.
-    #[must_use]
-    pub fn limits(&self) -> Option<Vec<Limit>> {
-        Some(Limit::disjoint(
-            self.rights().limits(Role::Read)?.cloned().collect(),
-        ))
-    }
-
-    /// Returns the data that the client may use here: what its token allows, and this node has.
-    #[must_use]
-    pub fn rights(&self) -> Cow<'_, Scope> {
-        match self.guard.own_scope() {
-            Some(leaf) => Cow::Owned(leaf.narrow(self.scope())),
-            None if self.guard.is_scoped() => Cow::Owned(Scope::Many(Vec::new())),
-            None => Cow::Borrowed(self.scope()),
-        }
     }
 
     /// Returns the data that the token of the client allows.
@@ -414,107 +193,10 @@ impl Caller {
         self.grant().map_or([0; 2], |grant| grant.id().digest())
     }
 
-    /// Returns true if the log records operations that need `role`.
-    #[must_use]
-    #[inline]
-    pub fn is_audited(&self, role: Role) -> bool {
-        match self.audit {
-            AuditLog::Off => false,
-            AuditLog::Admin => role == Role::Admin,
-            AuditLog::Writes => role >= Role::Write,
-            AuditLog::Reads => true,
-        }
-    }
-
-    /// Begins an operation that needs `role`.
-    #[inline]
-    pub fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
-        if self.is_audited(role) {
-            AuditEntry::new(&self.source, Some(&self.principal), operation)
-        } else {
-            AuditEntry::default()
-        }
-    }
-
-    /// Begins a read whose result goes to the client.
-    #[inline]
-    pub fn begin_read(&self, operation: &'static str) -> AuditEntry {
-        self.begin(Role::Read, operation)
-    }
-
     /// Leaves the further reads out of the audit log. Writes and refusals are still logged.
     #[inline]
     pub(crate) fn stop_read_audit(&mut self) {
         self.audit = self.audit.min(AuditLog::Writes);
-    }
-
-    /// Refuses the request unless both the token and the scope of this node allow it.
-    fn ensure(
-        &self,
-        role: Role,
-        id: Option<&EntityId>,
-        allows: impl Fn(&Scope, Role) -> bool,
-    ) -> Result<(), ServiceError> {
-        self.ensure_token(allows(self.scope(), role), role, id)?;
-        if !self.guard.is_scoped() {
-            return Ok(());
-        }
-        let Some(leaf) = self.guard.own_scope() else {
-            let detail = "this leaf has not received its scope from a hub yet";
-            return Err(ServiceError::Unavailable(detail.to_owned()));
-        };
-        if allows(leaf.rights(), role.min(Role::Write)) {
-            return Ok(());
-        }
-        let ScopePrefixes { read, write } = leaf.prefixes();
-        let detail = format!(
-            "this is outside the scope of this leaf, which reads {read:?} and writes {write:?}"
-        );
-        Err(self.refuse(id, detail))
-    }
-
-    /// Refuses the request unless `is_allowed`, and says where the token has `role`.
-    fn ensure_token(
-        &self,
-        is_allowed: bool,
-        role: Role,
-        id: Option<&EntityId>,
-    ) -> Result<(), ServiceError> {
-        if is_allowed {
-            return Ok(());
-        }
-        let detail = match self.scope() {
-            Scope::One(limit) => format!("this token allows only {}", describe(limit)),
-            Scope::All | Scope::Many(_) => {
-                format!("this token may not {role} this data; GET /v1/tokens/self lists its rights")
-            }
-        };
-        Err(self.refuse(id, detail))
-    }
-
-    /// Returns the error for a request that the token does not allow, and logs the refusal.
-    #[must_use]
-    pub fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
-        if self
-            .account
-            .as_deref()
-            .is_none_or(Account::may_audit_refusal)
-        {
-            audit::refused(self.audit, &self.source, Some(&self.principal), id);
-        }
-        ServiceError::Forbidden(detail)
-    }
-}
-
-fn describe(limit: &Limit) -> String {
-    let collection = limit.collection;
-    let prefix = &limit.prefix;
-    if limit.is_exact {
-        format!("the key {prefix:?} in {collection}")
-    } else if prefix.is_empty() {
-        format!("the collection {collection}")
-    } else {
-        format!("keys in {collection} that begin with {prefix:?}")
     }
 }
 

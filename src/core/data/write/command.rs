@@ -208,17 +208,18 @@ impl Write {
     /// Refuses a write that the access token does not allow.
     fn authorize(&self, caller: &Caller) -> Result<(), ServiceError> {
         let role = self.command.role();
-        caller.require(role)?;
+        let rights = caller.rights();
+        rights.require(role)?;
         if let Some(fence) = &self.preconditions.lease {
             fences::authorize(caller, &self.id, fence)?;
         }
         match &self.command {
             Command::Topic(_) => match read_topic_key(self.id.key()) {
-                Some((topic, _)) => caller.check_all_for(role, Collection::Topics, &topic.prefix()),
-                None => caller.check_for(role, &self.id),
+                Some((topic, _)) => rights.check_all_for(role, Collection::Topics, &topic.prefix()),
+                None => rights.check_for(role, &self.id),
             },
             // The key belongs to the access token, but its record needs a prefix with a quota.
-            Command::ReserveKey(_) => caller.require_any_key(role),
+            Command::ReserveKey(_) => rights.require_any_key(role),
             Command::Feature(command) => command.authorize(&self.id, caller),
             Command::Transaction(writes) => {
                 writes.iter().try_for_each(|write| write.authorize(caller))
@@ -231,7 +232,7 @@ impl Write {
             | Command::Unbind(_)
             | Command::Purge
             | Command::LoadMetadata(_)
-            | Command::Recover(_) => caller.check_for(role, &self.id),
+            | Command::Recover(_) => rights.check_for(role, &self.id),
         }
     }
 
@@ -249,7 +250,7 @@ impl Write {
         } else {
             Role::Write
         };
-        let begin = |id: &EntityId, name| caller.begin(role, name).with_entity(id);
+        let begin = |id: &EntityId, name| caller.audit().begin(role, name).with_entity(id);
         let name = match &self.command {
             Command::Kv(command) => command.name(),
             Command::Counter(command) => command.name(),

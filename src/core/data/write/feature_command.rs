@@ -43,7 +43,7 @@ pub trait FeatureCommand: Any + Debug + Send + Sync + erased_serde::Serialize {
 
     /// Refuses entities that the access token does not allow.
     fn authorize(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
-        caller.check_for(self.role(), id)
+        caller.rights().check_for(self.role(), id)
     }
 
     /// Returns true if [`Self::prepare`] may succeed.

@@ -88,10 +88,10 @@ pub(crate) fn min_epoch(
 
 /// Refuses a client that may not use a lease.
 pub fn check_lease(caller: &Caller, role: Role, name: &str) -> Result<(), ServiceError> {
-    caller.require(role)?;
-    caller.check_sees_cluster()?;
+    caller.rights().require(role)?;
+    caller.rights().check_sees_cluster()?;
     check_lease_text("lease", name).map_err(|detail| ServiceError::malformed("lease", detail))?;
-    caller.require_all_data()
+    caller.rights().require_all_data()
 }
 
 /// Checks the name of a lease or of a holder. The error says what `field` must be.

@@ -50,7 +50,7 @@ struct FileKeyHeader {
 )]
 pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
     // The token of an old cluster can be larger than any other body.
-    request.caller.check_sees_cluster()?;
+    request.caller.rights().check_sees_cluster()?;
     let bytes = request.bytes(MAX_CUT_BYTES * 3 / 2).await?;
     let ExportBody { since, recipient } = parse(request.headers(), &bytes)?.unwrap_or_default();
     let bundle = request

@@ -101,7 +101,7 @@ pub(crate) async fn check(
     Path(prefix): Path<String>,
     mut request: ApiRequest<PageQuery>,
 ) -> ApiResult {
-    request.caller.require(Role::Admin)?;
+    request.caller.rights().require(Role::Admin)?;
     let kind = ListKind::Entities(Collection::Maps);
     let page_request = request.query.page(kind)?;
     let schema = request.raw_json().await?;

@@ -136,7 +136,7 @@ pub(crate) async fn get_own(request: ApiRequest) -> ApiResult {
     responses((status = 200, description = "The ticket: use it within a minute", body = Ticket))
 )]
 pub(crate) async fn create_ticket(request: ApiRequest) -> ApiResult {
-    let ticket = request.caller.create_ticket()?;
+    let ticket = Tokens::create_ticket(&request.caller)?;
     ok_json(&ticket)
 }
 

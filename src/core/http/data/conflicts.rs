@@ -182,7 +182,7 @@ async fn settle(
 ) -> ApiResult {
     let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     let command = MapCommand::Settle(conflict, settlement);
     request.write(id, command, preconditions).await

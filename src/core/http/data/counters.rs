@@ -126,7 +126,7 @@ pub(crate) async fn increment(
     let key = request
         .idempotency_key()?
         .map(|key| idempotency::count_key(&key, ttl, initial_ttl));
-    request.caller.check_for(Role::Add, &id)?;
+    request.caller.rights().check_for(Role::Add, &id)?;
     let AddBody { by } = request.json_or_default().await?;
     let lifetime = request.lifetime()?;
     let command = CounterCommand::Count { by, key, lifetime };
@@ -152,7 +152,7 @@ pub(crate) async fn patch(
     let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
     let command = CounterCommand::Expire(request.lifetime()?);
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
 }
@@ -170,7 +170,7 @@ pub(crate) async fn patch(
 pub(crate) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     request
         .write(id, CounterCommand::Reset, preconditions)

@@ -170,7 +170,7 @@ pub(crate) async fn put(
     let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_VALUE_BYTES);
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let bytes = request.bytes(max_bytes).await?;
     let content_type = content_type(request.headers())?;
     let value = kv::encode(content_type, &bytes, None).map_err(ServiceError::from)?;
@@ -195,7 +195,7 @@ pub(crate) async fn patch(
     let id = EntityId::new(Collection::Kv, key)?;
     let command = KvCommand::Expire(request.lifetime()?);
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
 }
@@ -243,7 +243,7 @@ pub(crate) async fn increment(
     };
     let id = EntityId::new(Collection::Kv, key)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let AddBody { by } = request.json_or_default().await?;
     let command = KvCommand::Add(amount(by)?, request.lifetime()?);
     request.write(id, command, preconditions).await

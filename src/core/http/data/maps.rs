@@ -188,7 +188,7 @@ pub(crate) async fn put(
     let id = EntityId::new(Collection::Maps, key)?;
     let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let fields = object(request.any_json().await?)?;
     let put = MapCommand::Put { fields, lifetime };
     request.write(id, put, preconditions).await
@@ -221,7 +221,7 @@ pub(crate) async fn patch(
     let id = EntityId::new(Collection::Maps, key)?;
     let lifetime = request.lifetime()?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let patch = request
         .optional_any_json()
         .await?

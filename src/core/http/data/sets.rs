@@ -147,7 +147,7 @@ pub(crate) async fn put(
     let key = SetKey::new(key)?;
     let id = key.id();
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let MembersBody { members } = request.json().await?;
     let command = set_put(key, members, request.lifetime()?)?;
     request.write(id, command, preconditions).await
@@ -177,7 +177,7 @@ pub(crate) async fn patch(
     let key = SetKey::new(key)?;
     let id = key.id();
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let patch = request.json_or_default().await?;
     let command = set_patch(key, patch, request.lifetime()?)?;
     request.write(id, command, preconditions).await

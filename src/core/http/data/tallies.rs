@@ -84,7 +84,7 @@ pub(crate) async fn get(Path(path): Path<(String, String)>, request: ApiRequest)
 pub(crate) async fn put(Path(path): Path<(String, String)>, mut request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let TallyBody { value } = request.json().await?;
     let command = CounterCommand::RaiseTally { writer, value };
     request.write(id, command, preconditions).await

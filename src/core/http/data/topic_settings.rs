@@ -65,6 +65,7 @@ pub(crate) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> A
     let preconditions = request.preconditions()?;
     request
         .caller
+        .rights()
         .check_all_for(Role::Write, Collection::Topics, &topic.prefix())?;
     let mut body = object(request.any_json().await?)?;
     // A client may send the topic back as it has read it.
@@ -96,6 +97,7 @@ pub(crate) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) ->
     let preconditions = request.preconditions()?;
     request
         .caller
+        .rights()
         .check_all_for(Role::Write, Collection::Topics, &topic.prefix())?;
     let patch = object(request.any_json().await?)?;
     let command = TopicCommand::SetRetention {

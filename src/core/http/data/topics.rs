@@ -58,6 +58,7 @@ pub(crate) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> 
     let key = key.map(|key| idempotency::message_request(topic.name(), &key));
     request
         .caller
+        .rights()
         .check_all_for(Role::Add, Collection::Topics, &topic.prefix())?;
     let message = request.json().await?;
     let write = request.state.posts.post_message(&topic, message, key)?;

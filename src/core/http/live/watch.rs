@@ -200,7 +200,7 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
     let upgrade =
         upgrade.map_err(|rejection| Problem::malformed("Upgrade", rejection.body_text()))?;
     let service = request.state.service.clone();
-    let account = request.caller.account();
+    let account = request.caller.account.clone();
     let listener = service
         .changes
         .clone()

@@ -94,13 +94,13 @@ impl HttpState {
             return Ok(None);
         };
         let mut caller = self.authenticate(request, policy.credentials)?;
-        if let Some(account) = caller.account() {
+        if let Some(account) = &caller.account {
             account.check_rate().map_err(ServiceError::from)?;
             caller.count_connection().map_err(ServiceError::from)?;
         }
         // For a client without a token, the service decides what a new node allows.
-        if caller.principal().grant().is_some() {
-            caller.require(role)?;
+        if caller.principal.grant().is_some() {
+            caller.rights().require(role)?;
         }
         if let Some(feature) = policy.owner_feature {
             self.router.require_on_owners(feature)?;
@@ -162,7 +162,7 @@ impl HttpState {
                 refused(refusal)
             }
         })?;
-        if matches!(caller.principal(), Principal::Open) {
+        if matches!(caller.principal, Principal::Open) {
             if admission.is_none() {
                 return Err(refused(Refusal::NoToken { has_tokens: true }));
             }

@@ -46,7 +46,8 @@ pub(super) async fn run_within_limits(
     let body = limit_body(state, policy, caller, request.body_mut());
     let silence = state.limits.request_timeout;
     let limit = silence + policy.extra_time;
-    let mut handler: BoxFuture<'static, Response> = match caller.and_then(Caller::account) {
+    let account = caller.and_then(|caller| caller.account.clone());
+    let mut handler: BoxFuture<'static, Response> = match account {
         Some(account) => Box::pin(async move { account.handlers.run(next.run(request)).await }),
         None => Box::pin(next.run(request)),
     };
@@ -58,7 +59,7 @@ pub(super) async fn run_within_limits(
         if let Ok(response) = timeout_at(deadline, &mut handler).await {
             // A write that has happened is reported. But a read that waited is refused if its token
             // has ended meanwhile.
-            return match reader.map_or(Ok(()), Caller::check_valid) {
+            return match reader.map_or(Ok(()), |caller| caller.rights().check_valid()) {
                 Ok(()) => response,
                 Err(ended) => {
                     Problem::new(ProblemKind::Unauthorized, ended.to_string()).into_response()
@@ -94,7 +95,7 @@ fn limit_body(
         return None;
     }
     let silence = state.limits.request_timeout;
-    let is_public = caller.is_none_or(Caller::is_public);
+    let is_public = caller.is_none_or(|caller| caller.principal.is_public());
     let budgeted = BudgetedBody::new(
         AuthorizedBody::new(std::mem::take(body), caller.cloned()),
         (!policy.is_spooled).then(|| state.request_memory.reservation(caller.is_none())),
@@ -146,7 +147,7 @@ impl ResponseLimit {
         let is_anonymous = caller.is_none();
         let share = caller
             .as_ref()
-            .map(|caller| caller.share(LimitKind::ResponseMemory))
+            .map(|caller| caller.limits().share(LimitKind::ResponseMemory))
             .unwrap_or_default();
         // A write may have revoked its own token, and its response has the next one.
         let caller = caller.filter(|_| self.is_read || !is_small(&response));

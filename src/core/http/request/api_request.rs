@@ -55,12 +55,13 @@ impl<S: Sync, Q: DeserializeOwned> FromRequest<S> for ApiRequest<Q> {
         let not_admitted = || Problem::internal(&"the handler of an open route needs a client");
         let mut caller: Caller = parts.extensions.remove().ok_or_else(not_admitted)?;
         let state: Arc<HttpState> = parts.extensions.remove().ok_or_else(not_admitted)?;
-        if caller.possible_member().is_some() {
+        if caller.principal.possible_member().is_some() {
             Box::pin(shares::resolve(&state, &mut caller, &mut parts)).await?;
         }
+        caller.skips_damaged = skips_damaged(&parts.headers)?;
         Ok(Self {
             state,
-            caller: caller.skip_damaged(skips_damaged(&parts.headers)?),
+            caller,
             session: session(&parts.headers)?,
             query: query::parse(&parts.uri)?,
             parts,

@@ -41,7 +41,9 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let frame = ready!(Pin::new(&mut self.inner).poll_frame(context));
-        if let Some(Err(ended)) = self.caller.as_ref().map(Caller::check_valid) {
+        if let Some(caller) = &self.caller
+            && let Err(ended) = caller.rights().check_valid()
+        {
             return Poll::Ready(Some(Err(ended.into())));
         }
         Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))

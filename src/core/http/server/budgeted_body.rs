@@ -70,7 +70,7 @@ impl BudgetedBody {
         let share = inner
             .caller()
             .filter(|_| memory.is_some())
-            .map(|caller| caller.share(LimitKind::RequestMemory));
+            .map(|caller| caller.limits().share(LimitKind::RequestMemory));
         Self {
             inner,
             limits: Arc::new(BodyLimits {
@@ -127,7 +127,7 @@ impl HttpBody for BudgetedBody {
                 Err(error) => {
                     this.waiting = None;
                     if let Some(caller) = this.inner.caller() {
-                        caller.note_refusal(LimitKind::RequestMemory);
+                        caller.limits().note_refusal(LimitKind::RequestMemory);
                     }
                     return Poll::Ready(Some(Err(error.into())));
                 }

@@ -134,7 +134,7 @@ impl Feed {
     /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose
     /// connection is dead, so that a permit becomes free soon.
     pub fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {
-        let mut share = caller.share(LimitKind::Streams);
+        let mut share = caller.limits().share(LimitKind::Streams);
         if let Err(error) = share.resize(1) {
             // One user at its own limit must not make the feed check all listeners.
             if self.listeners() >= self.max_listeners / 2 {
@@ -144,7 +144,7 @@ impl Feed {
         }
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             self.is_full.store(true, Ordering::Relaxed);
-            caller.note_refusal(LimitKind::Streams);
+            caller.limits().note_refusal(LimitKind::Streams);
             let detail =
                 "this node has the maximum number of listeners; try again, or ask another node";
             return Err(ServiceError::Overloaded(detail.to_owned()));

@@ -40,7 +40,7 @@ impl Filter {
     /// Returns the folder whose share could let `caller` read more of this filter.
     pub(super) fn needed_folder(&self, caller: &Caller) -> Option<SharedFolder> {
         self.has_shares
-            .then(|| caller.needed_folder(Role::Read, &self.prefix))?
+            .then(|| caller.rights().needed_folder(Role::Read, &self.prefix))?
     }
 
     /// Returns true for a map that exists, and fails a field filter.
@@ -60,7 +60,7 @@ impl Filter {
         self.collection.map_or(Ok(()), |collection| {
             // The folder is then denied, or has nothing of this collection.
             if !self.has_shares {
-                caller.check_collection(collection)?;
+                caller.rights().check_collection(collection)?;
             }
             features.require(collection)
         })
@@ -86,7 +86,7 @@ impl Filter {
 }
 
 fn readable(ranges: KeyRanges, caller: &Caller) -> KeyRanges {
-    match caller.limits() {
+    match caller.rights().readable_ranges() {
         Some(limits) => ranges.allowed_by(&limits),
         None => ranges,
     }

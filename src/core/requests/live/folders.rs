@@ -45,14 +45,14 @@ impl ChangeReads {
     ) -> Result<(FolderAccess, Since), ServiceError> {
         let allows = |role: &Role| {
             // The JWT may allow the maps of a folder, and not its other collections.
-            caller.needed_folder(*role, prefix).is_none()
+            caller.rights().needed_folder(*role, prefix).is_none()
                 && caller.grant().is_none_or(|grant| grant.role() >= *role)
                 && caller
                     .scope()
                     .allows_prefix(*role, Collection::Maps, prefix)
         };
         let own_role = [Role::Write, Role::Read].into_iter().find(allows);
-        let Some(folder) = caller.needed_folder(Role::Write, prefix) else {
+        let Some(folder) = caller.rights().needed_folder(Role::Write, prefix) else {
             return Ok((access(own_role), Since::Position(*position)));
         };
         require_guard(caller, &folder)?;

@@ -100,7 +100,7 @@ impl ChangeReads {
         filters: &[Filter],
         since: Option<Since>,
     ) -> Result<Listener, ServiceError> {
-        caller.require(Role::Read)?;
+        caller.rights().require(Role::Read)?;
         for filter in filters {
             filter.check(&caller, &self.local.features)?;
         }
@@ -131,9 +131,9 @@ impl ChangeReads {
         since: Option<Since>,
         from: Option<Timestamp>,
     ) -> Result<Listener, ServiceError> {
-        caller.require(Role::Read)?;
+        caller.rights().require(Role::Read)?;
         let prefix = topic.prefix();
-        caller.check_all(Collection::Topics, &prefix)?;
+        caller.rights().check_all(Collection::Topics, &prefix)?;
         let subject = FeedSubject::Messages(topic.clone());
         let ranges = KeyRanges::with_prefix(Some(Collection::Topics), &prefix);
         let (mut listener, view) =
@@ -207,7 +207,7 @@ impl Listener {
 
     /// Logs that the stream has opened for a range. Its events get no entries.
     fn audit(&self, collection: Option<Collection>, prefix: &str) {
-        let audited = self.caller.begin_read("watch");
+        let audited = self.caller.audit().begin_read("watch");
         audited.with_prefix(collection, prefix).end_with(true);
     }
 
@@ -250,7 +250,9 @@ impl Listener {
             return Event::Changes(Arc::new(first));
         }
         loop {
-            if !matches!(self.missed, Backlog::Nothing) && self.caller.check_valid().is_err() {
+            if !matches!(self.missed, Backlog::Nothing)
+                && self.caller.rights().check_valid().is_err()
+            {
                 return Event::End;
             }
             match self.read_missed().await {
@@ -264,7 +266,7 @@ impl Listener {
             }
             match self.events.recv().await {
                 Ok(waiting) if waiting.commit <= self.sent.commit => {}
-                Ok(_) if self.caller.check_valid().is_err() => return Event::End,
+                Ok(_) if self.caller.rights().check_valid().is_err() => return Event::End,
                 Ok(waiting) => match waiting.event() {
                     Event::Changes(changes) if !changes.items.is_empty() => {
                         self.is_live = true;
@@ -332,10 +334,12 @@ impl Listener {
             if page.are_large() && self.catching_up.is_none() {
                 let detail = "too many listeners read missed changes at the moment; try again";
                 let permits = &self.source.feed.catching_up;
-                let permit = permits.try_acquire(self.caller.principal(), self.caller.source());
+                let permit = permits.try_acquire(&self.caller.principal, self.caller.source());
                 self.catching_up = Some(permit.ok_or_else(|| {
                     let error = ServiceError::Overloaded(detail.to_owned());
-                    self.caller.refuse_share(access::LimitKind::Streams, error)
+                    self.caller
+                        .limits()
+                        .refuse_share(access::LimitKind::Streams, error)
                 })?);
             }
             Ok(Some(page))
@@ -420,7 +424,7 @@ impl Listener {
             return Ok(Vec::new());
         };
         let work = Box::pin(folders.check(&self.source, &self.caller, changed));
-        match self.caller.account() {
+        match &self.caller.account {
             Some(account) => account.handlers.throttle(work).await,
             None => work.await,
         }
@@ -436,7 +440,7 @@ impl Listener {
             return items;
         };
         let work = async { filter.apply_all(&items) };
-        match self.caller.account() {
+        match &self.caller.account {
             Some(account) => account.handlers.throttle(work).await,
             None => work.await,
         }

@@ -58,7 +58,7 @@ impl ChangeReads {
         let Filter {
             collection, prefix, ..
         } = &request.filter;
-        let audited = caller.begin_read("changes");
+        let audited = caller.audit().begin_read("changes");
         let mut audited = match &request.key {
             Some(key) => audited.with_key(*collection, key),
             None => audited.with_prefix(*collection, prefix),
@@ -80,7 +80,7 @@ impl ChangeReads {
             awaited,
             ..
         } = request;
-        caller.require(Role::Read)?;
+        caller.rights().require(Role::Read)?;
         filter.check(caller, &self.local.features)?;
         // No entity of the folder is read before `judge_folder` has allowed it.
         let mut selection = match filter.needed_folder(caller) {

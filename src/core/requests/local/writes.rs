@@ -102,7 +102,7 @@ impl LocalReplicas {
         }
         let mut context = self.preparation.context(caller)?;
         context.request.quotas.clone_from(&request.quotas);
-        let account = caller.account();
+        let account = caller.account.clone();
         if let Some(queue) = request.shared_commits {
             return queue.commit(writes, context, account).await;
         }

@@ -48,7 +48,7 @@ impl Conflicts {
         collection: Option<Collection>,
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
-        let audited = caller.begin_read("conflicts");
+        let audited = caller.audit().begin_read("conflicts");
         let audited = audited.with_prefix(collection, &request.prefix);
         audited.record_page(self.read_page(caller, session, collection, request).await)
     }
@@ -63,7 +63,7 @@ impl Conflicts {
         let after = request.after.as_deref().map(Cursor::decode).transpose()?;
         let resumed = after.as_ref().map(|after| after.id.collection());
         if let Some(collection) = collection {
-            caller.check_collection(collection)?;
+            caller.rights().check_collection(collection)?;
             self.local.features.require(collection)?;
             if resumed.is_some_and(|resumed| resumed != collection) {
                 return Err(ServiceError::foreign_cursor());
@@ -138,7 +138,10 @@ impl Conflicts {
     /// Returns true if `collection` keeps conflicts, and the client may read a part of it.
     fn shows_conflicts(&self, caller: &Caller, collection: Collection) -> bool {
         (collection == Collection::Maps || self.local.features.collection(collection).is_some())
-            && caller.rights().overlaps(Role::Read, collection)
+            && caller
+                .rights()
+                .local_scope()
+                .overlaps(Role::Read, collection)
     }
 
     /// Lists the conflicts of one item, which must exist or have some.
@@ -155,7 +158,7 @@ impl Conflicts {
         }
         let reader = self.reads.read_entity(caller, session, &id).await?;
         let list = ConflictList::new(&self.local, caller, after).await?;
-        let audited = caller.begin_read("conflicts").with_entity(&id);
+        let audited = caller.audit().begin_read("conflicts").with_entity(&id);
         let page = caller.long_read(move || {
             let mut page = PageBuilder::new(request.limit);
             if list
@@ -234,7 +237,7 @@ impl ConflictList {
         let caller = &reader.caller;
         let visit = |page: &mut PageBuilder, id: &EntityId, entity: &Entity| {
             // A cursor can name any key.
-            if id.key().starts_with(prefix) && caller.may_see(id) {
+            if id.key().starts_with(prefix) && caller.rights().may_see(id) {
                 self.add_item(page, id, entity, reader.now_ms)
                     .unwrap_or_else(|| end_item(page, id))?;
                 page.count(entity);
@@ -248,7 +251,7 @@ impl ConflictList {
         {
             return Ok(());
         }
-        let ranges = caller.narrow(collection, prefix)?;
+        let ranges = caller.rights().narrow(collection, prefix)?;
         page.fill(
             &ranges,
             after.map(|after| after.id.key()),

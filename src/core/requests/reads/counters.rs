@@ -43,7 +43,7 @@ impl CounterReads {
         id: &EntityId,
     ) -> Result<Counter, ServiceError> {
         let counter = self.read(caller, session, id).await?;
-        caller.begin_read("get").with_entity(id).end_read(1);
+        caller.audit().begin_read("get").with_entity(id).end_read(1);
         Ok(counter)
     }
 
@@ -77,13 +77,10 @@ impl CounterReads {
         wait: Duration,
     ) -> Result<Counter, ServiceError> {
         let deadline = Instant::now() + wait;
-        let Some(permit) = self
-            .waiting
-            .try_acquire(caller.principal(), caller.source())
-        else {
+        let Some(permit) = self.waiting.try_acquire(&caller.principal, caller.source()) else {
             let detail = "too many requests wait for counters of this node; try again";
             let error = ServiceError::Overloaded(detail.to_owned());
-            return Err(caller.refuse_share(LimitKind::Waits, error));
+            return Err(caller.limits().refuse_share(LimitKind::Waits, error));
         };
         let watch = || self.reads.replicas.current().watch(id.partition());
         let mut changes = watch();
@@ -122,7 +119,7 @@ impl CounterReads {
         command: CounterCommand,
     ) -> Result<Counter, ServiceError> {
         // A refused client must not learn which partitions are reachable.
-        caller.check(id)?;
+        caller.rights().check(id)?;
         let mut reads = ReadQueue::from([Ok(Write::new(id.clone(), command))]);
         let replicas = self.reads.replicas.current();
         let (mut replies, _) = replicas

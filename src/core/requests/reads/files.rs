@@ -42,14 +42,17 @@ impl Reads {
             ServiceError::NotFound(detail.to_owned())
         })?;
         let record = EntityId::new(Collection::Maps, record.unwrap_or(owner))?;
-        caller.check(&record)?;
-        caller.check_all(Collection::Kv, &format!("{key}/"))?;
+        caller.rights().check(&record)?;
+        caller
+            .rights()
+            .check_all(Collection::Kv, &format!("{key}/"))?;
         let needs = self
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
         let views = self.view_source(needs);
         let now_ms = caller.clock.unix_ms();
         let mut audited = caller
+            .audit()
             .begin_read("file")
             .with_key(Some(Collection::Kv), &key);
         let file = caller

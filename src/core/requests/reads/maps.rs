@@ -121,7 +121,9 @@ impl MapQueries {
             .reads
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
-        let ranges = caller.narrow_list(Collection::Maps, &query.prefix)?;
+        let ranges = caller
+            .rights()
+            .narrow_list(Collection::Maps, &query.prefix)?;
         if let Some(field) = &query.order {
             self.require_index(&ranges, field)?;
         }
@@ -129,7 +131,7 @@ impl MapQueries {
             partitions: PartitionSet::USER,
             query: query.clone(),
             ranges,
-            rights: caller.limits(),
+            rights: caller.rights().readable_ranges(),
             page: Matches::new(limit.unwrap_or(usize::MAX), query.is_descending, after),
             is_count: limit.is_none(),
             skips_damaged: caller.skips_damaged,
@@ -143,6 +145,7 @@ impl MapQueries {
             .await?;
         let next = matches.last.clone().map(|last| encode_cursor(&query, last));
         caller
+            .audit()
             .begin_read(if limit.is_some() { "search" } else { "count" })
             .with_prefix(Some(Collection::Maps), &query.prefix)
             .record_page(Ok(Page {

@@ -19,7 +19,7 @@ impl Reads {
     ) -> Result<(), ServiceError> {
         let folders = keys
             .iter()
-            .filter_map(|key| caller.needed_folder(role, key));
+            .filter_map(|key| caller.rights().needed_folder(role, key));
         let folders: BTreeSet<SharedFolder> = folders.collect();
         if folders.is_empty() {
             return Ok(());
@@ -52,7 +52,7 @@ pub(crate) async fn read_guard(
 
 /// Returns the role that a guard gives to `caller`.
 pub(crate) fn role_in(caller: &Caller, guard: &Entity) -> Option<Role> {
-    let names = caller.possible_member()?.member_names();
+    let names = caller.principal.possible_member()?.member_names();
     FolderMembers::read(guard, caller.clock.unix_ms()).role_of(names)
 }
 

@@ -11,7 +11,7 @@ pub(super) fn begin_audit(
     caller: &Caller,
     writes: &[Result<Write, ServiceError>],
 ) -> Vec<Vec<AuditEntry>> {
-    if !caller.is_audited(Role::Write) && !writes.iter().flatten().any(Write::is_purge) {
+    if !caller.audit().records(Role::Write) && !writes.iter().flatten().any(Write::is_purge) {
         return Vec::new();
     }
     let entries = writes.iter().map(|write| match write {

@@ -108,7 +108,7 @@ impl OfflineEdits {
         ahead_ms: i64,
         given: &[Value],
     ) -> Result<(MergeResults, String), ServiceError> {
-        caller.require(Role::Write)?;
+        caller.rights().require(Role::Write)?;
         // The client would drop a rejected edit, although another node can merge it.
         let names = given.iter().filter_map(|edit| edit["collection"].as_str());
         for collection in names.filter_map(Collection::from_user_name) {
@@ -154,7 +154,7 @@ impl OfflineEdits {
             }
             if parts.len() < targets.len() {
                 for target in targets {
-                    let entry = caller.begin(Role::Write, "merge");
+                    let entry = caller.audit().begin(Role::Write, "merge");
                     entry.with_entity(&target.id).end_with(false);
                     set_status(&mut results[target.index], EditOutcome::TooOld);
                 }
@@ -247,9 +247,10 @@ fn read_edits(
     let read = |json: &Value| {
         let parts =
             read_parts(features, with_user_ids(caller, json)).map_err(|error| error.to_string())?;
+        let rights = caller.rights();
         if parts
             .iter()
-            .any(|(edit, _)| caller.check_for(Role::Write, &edit.target).is_err())
+            .any(|(edit, _)| rights.check_for(Role::Write, &edit.target).is_err())
         {
             return Err("the token does not allow this edit".to_owned());
         }

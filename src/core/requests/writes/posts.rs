@@ -76,7 +76,7 @@ impl Posts {
         if let Command::Topic(TopicCommand::Post { draft, .. }) = &mut write.command
             && let Some(grant) = caller.grant().filter(|_| caller.is_user())
         {
-            if !caller.is_public() {
+            if !caller.principal.is_public() {
                 draft.set_author(author(grant));
             } else if self.accepts_jwts {
                 draft.set_author(format!("guest: {}", draft.author));

@@ -80,7 +80,7 @@ impl Handoff {
         for (position, (index, write)) in prepared.iter().enumerate() {
             let id = ids.as_ref().map_err(Clone::clone);
             let id = id.and_then(|ids| ids[position].ok_or_else(no_space));
-            let audited = caller.begin(Role::Write, "hint");
+            let audited = caller.audit().begin(Role::Write, "hint");
             audited.with_entity(&write.target).end(&id);
             outcomes[*index] = id.map(|id| {
                 let reply = Reply::Hinted(Hinted {
@@ -140,7 +140,7 @@ impl Handoff {
         request: PageRequest,
     ) -> BoxFuture<'a, Result<Page, ServiceError>> {
         Box::pin(async move {
-            caller.require(Role::Admin)?;
+            caller.rights().require(Role::Admin)?;
             let after = request.after.as_deref().map(Uuid::parse_str).transpose();
             let after = after
                 .map_err(|_| ServiceError::foreign_cursor())?
@@ -164,8 +164,8 @@ impl Handoff {
 
     /// Drops a hint. Its write is lost, unless a replica has received it already.
     pub async fn drop_hint(&self, caller: &Caller, id: Uuid) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
-        let audited = caller.begin(Role::Admin, "hints drop");
+        caller.rights().require(Role::Admin)?;
+        let audited = caller.audit().begin(Role::Admin, "hints drop");
         let dropped = async {
             let delete = self
                 .hints

@@ -97,7 +97,7 @@ async fn serve(State(service): State<Arc<CardDav>>, mut request: ApiRequest) -> 
 }
 
 async fn respond(service: &CardDav, request: &mut ApiRequest) -> ApiResult {
-    request.caller.narrow(Collection::Contacts, "")?;
+    request.caller.rights().narrow(Collection::Contacts, "")?;
     let body = request.bytes(request.state.limits.max_body_bytes).await?;
     let parts = request.parts();
     let dav_request = Request {

@@ -65,10 +65,11 @@ impl FeatureCommand for ContactCommand {
     }
 
     fn authorize(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
+        let rights = caller.rights();
         match self {
             // The node chose the id, so the id does not say whether the client may write it.
-            Self::Create { .. } => caller.check_all_for(self.role(), Collection::Contacts, ""),
-            _ => caller.check_for(self.role(), id),
+            Self::Create { .. } => rights.check_all_for(self.role(), Collection::Contacts, ""),
+            _ => rights.check_for(self.role(), id),
         }
     }
 

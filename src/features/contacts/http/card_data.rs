@@ -55,7 +55,7 @@ pub(crate) async fn get(
 pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let command = ContactCommand::PutCardData(request.json().await?);
     request.write(id, command, preconditions).await
 }

@@ -64,6 +64,7 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     let has_key = key.is_some();
     request
         .caller
+        .rights()
         .check_all_for(Role::Write, Collection::Contacts, "")?;
     let body: ContactBody = request.json().await?;
     let hash = has_key.then(|| to_json(&body).map(|json| blake3::hash(&json).into()));
@@ -119,7 +120,7 @@ pub(crate) async fn get(
 pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let draft = ContactDraft::new(Some(id.key()), request.json().await?)?;
     let command = ContactCommand::Put(Box::new(draft));
     request.write(id, command, preconditions).await
@@ -145,7 +146,7 @@ pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiR
 pub(crate) async fn patch(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let patch = request.any_json().await?;
     request
         .write(id, ContactCommand::Patch(patch), preconditions)
@@ -180,7 +181,7 @@ pub(super) async fn change_without_body(
 ) -> ApiResult {
     let id = contact_id(id)?;
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
 }

@@ -34,6 +34,7 @@ pub(crate) async fn rename(
 ) -> ApiResult {
     request
         .caller
+        .rights()
         .check_all_for(Role::Write, Collection::Contacts, "")?;
     let rename = request.json().await?;
     let token = contacts

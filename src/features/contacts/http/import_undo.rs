@@ -60,6 +60,7 @@ pub(crate) async fn undo(
 ) -> ApiResult {
     request
         .caller
+        .rights()
         .check_all_for(Role::Write, Collection::Contacts, "")?;
     let Nothing {} = request.json_or_default().await?;
     let (report, token) = contacts

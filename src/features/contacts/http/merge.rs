@@ -43,7 +43,7 @@ pub(crate) async fn post(
 ) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
     let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &ids[0])?;
+    request.caller.rights().check_for(Role::Write, &ids[0])?;
     let Nothing {} = request.json_or_default().await?;
     let caller = &request.caller;
     let session = request.session;

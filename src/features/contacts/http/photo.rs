@@ -112,7 +112,7 @@ pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiR
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_PHOTO_BYTES);
-    request.caller.check_for(Role::Write, &id)?;
+    request.caller.rights().check_for(Role::Write, &id)?;
     let bytes = request.bytes(max_bytes).await?;
     let detected = sniffed_image(&bytes).filter(|_| media_type == "application/octet-stream");
     let photo = NewPhoto::new(detected.unwrap_or(&media_type), &bytes);

@@ -84,7 +84,7 @@ pub(crate) async fn restore(
     State(contacts): State<Arc<Contacts>>,
     mut request: ApiRequest,
 ) -> ApiResult {
-    request.caller.narrow(Collection::Contacts, "")?;
+    request.caller.rights().narrow(Collection::Contacts, "")?;
     let selection = selection(request.json().await?)?;
     let restored = contacts.restore_from_trash(&request.caller, request.session, selection);
     let (mut result, token) = restored.await?;

@@ -27,7 +27,7 @@ impl Contacts {
         session: &Session,
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
-        caller.check_all(Collection::Contacts, "")?;
+        caller.rights().check_all(Collection::Contacts, "")?;
         let reader = self.reads.read(caller, session).await?;
         let audited = begin_book_read(caller, "imports");
         let page = caller.long_read(move || {
@@ -50,7 +50,7 @@ impl Contacts {
     ) -> Result<(ImportUndoReport, String), ServiceError> {
         let _permit = self.acquire_import(caller)?;
         let import = self.find_import(caller, &session, id).await?;
-        let audited = caller.begin(Role::Write, "contacts undo import");
+        let audited = caller.audit().begin(Role::Write, "contacts undo import");
         // An earlier attempt may have made some of the writes.
         self.confirmations
             .confirm_later(caller, PartitionSet::USER)?;
@@ -58,7 +58,7 @@ impl Contacts {
         let mut written = Receipts::default();
         let mut after = String::new();
         loop {
-            caller.check_valid()?;
+            caller.rights().check_valid()?;
             let reader = self.reads.read(caller, &session).await?;
             let read = move || imported_contacts(&reader.view, import, &after, CONTACTS_PER_BATCH);
             let ids = caller.long_read(move || Ok(read()?)).await?;

@@ -95,7 +95,7 @@ impl Client {
 
     /// Checks whether the client is still let in, and whether it needs no access token.
     pub(crate) fn check_access(&mut self) {
-        let is_valid = |caller: &Caller| caller.check_valid().is_ok();
+        let is_valid = |caller: &Caller| caller.rights().check_valid().is_ok();
         if !self.caller.as_ref().is_some_and(is_valid) {
             // After an expiry or a revocation, the client can send another token.
             self.has_ended |= self
@@ -117,7 +117,9 @@ impl Client {
     /// Returns true if anybody could be this client: it has no access token, or that of a public
     /// web page.
     pub(crate) fn is_public(&self) -> bool {
-        self.caller().ok().is_none_or(Caller::is_public)
+        self.caller()
+            .ok()
+            .is_none_or(|caller| caller.principal.is_public())
     }
 
     /// Returns the client with its rights, if it was let in.
@@ -127,14 +129,14 @@ impl Client {
 
     /// Returns the rate and the turns of the client, if it is a user.
     pub(crate) fn account(&self) -> Option<Arc<Account>> {
-        self.caller.as_ref()?.account()
+        self.caller.as_ref()?.account.clone()
     }
 
     /// Returns an empty permit for the client's share of a budget.
     pub(crate) fn share(&self, kind: LimitKind) -> SharePermit {
         self.caller
             .as_ref()
-            .map(|caller| caller.share(kind))
+            .map(|caller| caller.limits().share(kind))
             .unwrap_or_default()
     }
 
@@ -144,7 +146,7 @@ impl Client {
             id: RequestId::Generated(self.id),
         };
         (self.caller, self.refused) = match self.service.clients.admit(token, source) {
-            Ok(caller) if caller.require(Role::Read).is_err() => (None, ONLY_METRICS),
+            Ok(caller) if caller.rights().require(Role::Read).is_err() => (None, ONLY_METRICS),
             Ok(mut caller) => match caller.count_connection() {
                 Ok(()) => (
                     Some(caller.with_tracker(Some(self.tracker.clone()))),
@@ -164,7 +166,7 @@ impl Client {
             _ => return Err(RedisError::SYNTAX),
         };
         self.admit(Some(str::from_utf8(token).unwrap_or_default()));
-        match self.caller()?.principal() {
+        match self.caller()?.principal {
             Principal::Open if !has_user => Err(NO_PASSWORD),
             Principal::Open | Principal::Owner | Principal::By(_) | Principal::User(_) => {
                 Ok(Reply::OK)

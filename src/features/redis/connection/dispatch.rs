@@ -205,7 +205,7 @@ fn check(client: &Client, command: &CommandSpec, arguments: usize) -> Result<(),
         Access::Write => Some(Role::Write),
     };
     if let Some(role) = role {
-        client.caller()?.require(role)?;
+        client.caller()?.rights().require(role)?;
     }
     if !client.has_database && command.uses_database() {
         return Err(NO_DATABASE);

@@ -21,7 +21,7 @@ impl ReadAudit {
     ) -> Option<Self> {
         let copy = |write: &Result<Write, ServiceError>| write.as_ref().ok().cloned();
         let copies = || Self(writes.into_iter().map(copy).collect());
-        caller.is_audited(Role::Read).then(copies)
+        caller.audit().records(Role::Read).then(copies)
     }
 
     /// Logs what `replies` show. They belong to the first commands; the others run later.
@@ -47,7 +47,7 @@ fn log_reads(caller: &Caller, write: &Write, reply: &Reply) {
         let own_key = matches!(operation, KeyOperation::Read(_)).then_some(id);
         for id in own_key.into_iter().chain(operation.other_keys()) {
             let stored = id_in(id, operation.collection(Collection::Kv));
-            let audited = caller.begin_read("keys get");
+            let audited = caller.audit().begin_read("keys get");
             let audited = audited.with_entity(stored.as_ref().unwrap_or(id));
             audited.end_read(count_items(result));
         }

@@ -286,10 +286,10 @@ impl KeyOperation {
     /// An operation can change its keys in every collection in which the client sees one of them.
     /// So the client needs the role in all of these, and in the collection of the result.
     fn check_access(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
-        let scope = caller.rights();
+        let scope = caller.rights().local_scope();
         let role = self.role(!scope.allows_key(Role::Read, Collection::Kv, id.key()));
         if !scope.is_limited() {
-            return caller.require(role);
+            return caller.rights().require(role);
         }
         let ids = || [id].into_iter().chain(self.other_keys());
         let visible: BTreeSet<_> = ids()
@@ -307,7 +307,7 @@ impl KeyOperation {
             required.insert(self.collection(Collection::Kv));
         }
         for collection in required {
-            ids().try_for_each(|id| caller.check_for(role, &id_in(id, collection)?))?;
+            ids().try_for_each(|id| caller.rights().check_for(role, &id_in(id, collection)?))?;
         }
         Ok(())
     }

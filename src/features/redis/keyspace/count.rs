@@ -119,7 +119,7 @@ pub(crate) async fn count_keys(
     service: &Service,
     caller: &Caller,
 ) -> Result<Option<u64>, ServiceError> {
-    caller.require(Role::Read)?;
+    caller.rights().require(Role::Read)?;
     if caller.scope().is_limited() {
         return Ok(None);
     }

@@ -16,9 +16,9 @@ use grapevine_service::{
 /// Deletes the key-values, maps and sets that `caller` may change. That takes many commits.
 /// After an error, the deletions so far stay.
 pub(crate) async fn flush_keys(service: &Service, caller: &Caller) -> Result<(), ServiceError> {
-    caller.require(Role::Write)?;
+    caller.rights().require(Role::Write)?;
     // The log records it like a change by an admin, so by default.
-    let audited = caller.begin(Role::Admin, "keys flush");
+    let audited = caller.audit().begin(Role::Admin, "keys flush");
     let result = async {
         for collection in [Collection::Kv, Collection::Maps, Collection::Sets] {
             flush_collection(service, caller, collection).await?;
@@ -33,7 +33,8 @@ async fn flush_collection(
     caller: &Caller,
     collection: Collection,
 ) -> Result<(), ServiceError> {
-    if !caller.rights().overlaps(Role::Write, collection) {
+    let local_scope = caller.rights().local_scope();
+    if !local_scope.overlaps(Role::Write, collection) {
         return Ok(());
     }
     if let Scope::One(limit) = caller.scope()
@@ -68,7 +69,7 @@ async fn list_items(
     };
     let reader = service.reads.read(caller, &Session::default()).await?;
     let page = reader.list(collection, request, move |reader, id, entity| {
-        let may_write = reader.caller.rights().allows(Role::Write, id);
+        let may_write = reader.caller.rights().local_scope().allows(Role::Write, id);
         if !may_write || entity.binding().is_some() || !OrMapView::new(entity).has_data() {
             return Ok(None);
         }

@@ -14,7 +14,8 @@ pub(crate) async fn key_names(
     request: PageRequest,
     includes: impl Fn(&str) -> bool + Send + 'static,
 ) -> Result<Page, ServiceError> {
-    if !reader.caller.rights().overlaps(Role::Read, collection) {
+    let local_scope = reader.caller.rights().local_scope();
+    if !local_scope.overlaps(Role::Read, collection) {
         return Ok(Page::default());
     }
     if collection == Collection::Sets {
@@ -43,7 +44,7 @@ pub(crate) async fn key_names(
 
 /// Returns true if a key has no other type than that of a set.
 pub(crate) async fn can_be_set(reader: &Reader, set: &SetKey) -> Result<bool, ServiceError> {
-    reader.caller.check(&set.id())?;
+    reader.caller.rights().check(&set.id())?;
     let id = EntityId::new(Collection::Kv, set.text())?;
     let collection = reader.view.resolve(|| visible_collection(reader, &id));
     Ok(collection

@@ -156,8 +156,8 @@ impl Subscribers {
         caller: &Caller,
         only: Option<BTreeSet<Subject>>,
     ) -> Result<Counts, ServiceError> {
-        caller.require(Role::Read)?;
-        caller.check_not_public()?;
+        caller.rights().require(Role::Read)?;
+        caller.rights().check_not_public()?;
         let call = SubscribersCall(only);
         let ours = service.local.store.identity().store_id;
         let statuses = service.control.members().await;
@@ -179,7 +179,7 @@ impl Subscribers {
         }
         counts.retain(|subject, _| match subject {
             Subject::Channel(name) => Channel::new(name)
-                .is_ok_and(|channel| caller.may_see(&channel.topic().settings_id())),
+                .is_ok_and(|channel| caller.rights().may_see(&channel.topic().settings_id())),
             Subject::Pattern(_) => !caller.is_user(),
         });
         Ok(counts)

@@ -14,10 +14,10 @@ impl Reader {
     /// Returns a set without its members, and its tag.
     pub fn set(&self, key: &SetKey) -> Result<(SetEntry, Tag), ServiceError> {
         let id = key.id();
-        self.caller.check(&id)?;
+        self.caller.rights().check(&id)?;
         let state = read_set(&self.view, key, self.now_ms)?;
         let tag = set_tag(&state);
-        let audited = self.caller.begin_read("get").with_entity(&id);
+        let audited = self.caller.audit().begin_read("get").with_entity(&id);
         audited.end_read(tag.is_some().into());
         let tag = tag.ok_or_else(no_set)?;
         let entry = SetEntry {
@@ -43,14 +43,14 @@ impl Reader {
         render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         let id = key.id();
-        self.caller.check(&id)?;
+        self.caller.rights().check(&id)?;
         if after
             .as_ref()
             .is_some_and(|after| !after.starts_with(&key.prefix()))
         {
             return Err(ServiceError::foreign_cursor());
         }
-        let audited = self.caller.begin_read("list").with_entity(&id);
+        let audited = self.caller.audit().begin_read("list").with_entity(&id);
         let page = self.caller.long_read(move || {
             let state = read_set(&self.view, &key, self.now_ms)?;
             if state.size() == 0 {
@@ -80,8 +80,11 @@ impl Reader {
         request: PageRequest,
         render: impl Fn(&SetEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
-        let ranges = self.caller.narrow_list(Collection::Sets, &request.prefix)?;
-        let audited = self.caller.begin_read("list");
+        let ranges = self
+            .caller
+            .rights()
+            .narrow_list(Collection::Sets, &request.prefix)?;
+        let audited = self.caller.audit().begin_read("list");
         let audited = audited.with_prefix(Some(Collection::Sets), &request.prefix);
         let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);

@@ -30,7 +30,9 @@ impl Reader {
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
         let prefix = topic.prefix();
-        self.caller.check_all(Collection::Topics, &prefix)?;
+        self.caller
+            .rights()
+            .check_all(Collection::Topics, &prefix)?;
         let after = request.after;
         if after.as_ref().is_some_and(|key| !key.starts_with(&prefix)) {
             let detail = "the cursor belongs to another topic; use the `next` of the last page";
@@ -44,7 +46,7 @@ impl Reader {
             (MessageOrder::Newest, Some(after)) => (false, since, after),
             (MessageOrder::Oldest | MessageOrder::Newest, None) => (false, since, end),
         };
-        let audited = self.caller.begin_read("list");
+        let audited = self.caller.audit().begin_read("list");
         let audited = audited.with_prefix(Some(Collection::Topics), &prefix);
         let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
@@ -70,7 +72,7 @@ impl Reader {
 
     /// Returns how many messages a topic keeps, and for how long.
     pub async fn topic(self, topic: Topic) -> Result<TopicSettings, ServiceError> {
-        let audited = self.caller.begin_read("get");
+        let audited = self.caller.audit().begin_read("get");
         let mut audited = audited.with_key(Some(Collection::Topics), topic.name());
         let settings = self
             .page(1, move |reader| {
@@ -97,8 +99,9 @@ impl Reader {
     pub async fn topics(self, request: PageRequest) -> Result<Page, ServiceError> {
         let ranges = self
             .caller
+            .rights()
             .narrow_list(Collection::Topics, &request.prefix)?;
-        let audited = self.caller.begin_read("list");
+        let audited = self.caller.audit().begin_read("list");
         let audited = audited.with_prefix(Some(Collection::Topics), &request.prefix);
         let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
