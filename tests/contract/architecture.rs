@@ -147,5 +147,5 @@ fn each_step_of_the_three_tours_names_a_function_in_its_file() {
         }
         file_counts.push(files.len());
     }
-    assert_eq!(file_counts, [10, 8, 10]);
+    assert_eq!(file_counts, [13, 8, 10]);
 }
