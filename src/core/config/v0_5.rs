@@ -1,4 +1,4 @@
-//! Migrates a setup directory of 0.5.0, whose `init` saved three settings that no longer exist.
+//! Migrates a setup directory of 0.5.0, which can have three settings that no longer exist.
 
 use std::io;
 
