@@ -53,7 +53,6 @@ mod view;
 mod tests;
 
 pub use self::core::Engine;
-pub use crate::engine::membership::evictions::{EvictedStores, EvictionId};
 pub use membership::absence::{AbsenceTracker, LocalProgress, Silence, Silences};
 pub use membership::bundles::{BundleMembership, BundleRelation, KnownEvictions};
 pub use membership::quorum::Quorum;
@@ -82,5 +81,8 @@ pub(crate) use transfer::probes::RECHECK_PERIOD_MS;
 pub use transfer::pull::MAX_PAGES_APPLYING;
 pub use transfer::request::{Comparison, PullRequest, Request, StateRequest, VectorEncoding};
 pub use transfer::request_encoding::MAX_ATTEMPTS;
-pub use types::{Activity, EngineCommand, EngineConfig, Event, MemberListRead, Now, Ticket};
+pub use types::{
+    Activity, EngineCommand, EngineConfig, Event, EvictedStores, EvictionId, MemberListRead, Now,
+    Ticket,
+};
 pub use view::View;

@@ -8,13 +8,16 @@
 //! - `projections` keeps these views cheap at a hub with many leaves.
 //! - `downloads` selects the pushes for a leaf, and `uploads` what a hub takes from it.
 //! - `lost_writes` decides when a leaf must give up writes of other nodes.
+//! - `empty_ranges` and `suspicions` are the state of `downloads` and `lost_writes` in each `Peer`.
 //! - `digests` checks from time to time that a leaf has exactly its part.
 //!
 //! `docs/design/scopes.md` has the rules and their reasons.
 
 pub(super) mod digests;
 pub(super) mod downloads;
+pub(super) mod empty_ranges;
 pub(super) mod link_view;
 pub(super) mod lost_writes;
 pub(super) mod projections;
+pub(super) mod suspicions;
 pub(super) mod uploads;

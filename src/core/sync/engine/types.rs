@@ -1,12 +1,16 @@
 //! The input and output types of the engine.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{CommitRecord, EntityId, LeafId, Op, Outcome, PartitionId, PartitionSet};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
+use super::{Comparison, Request, Rules};
 use crate::{Message, PeerInfo, Report};
 
 /// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to
@@ -115,6 +119,28 @@ pub struct Activity {
 /// Links a [`EngineCommand::Apply`] to the event with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ticket(pub u64);
+
+/// One eviction of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct EvictionId {
+    /// The store that evicted it.
+    pub by: Uuid,
+    /// Distinguishes several evictions of one store. A store rejoins because of the evictions that
+    /// it knows of. If another member evicted it again without knowing of its return, it rejoins
+    /// once more. The mark is the timestamp of the eviction.
+    pub mark: u64,
+}
+
+impl EvictionId {
+    /// Returns when the eviction was made.
+    #[must_use]
+    pub const fn time(&self) -> Timestamp {
+        Timestamp::from_u64(self.mark)
+    }
+}
+
+/// The evicted stores that have not rejoined yet, each with its evictions.
+pub type EvictedStores = BTreeMap<Uuid, BTreeSet<EvictionId>>;
 
 /// The content of the member list when it was last read.
 #[derive(Clone, Debug, Default)]

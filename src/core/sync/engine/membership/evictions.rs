@@ -20,17 +20,14 @@
 //! collected in this way. Later collections wait for the returned store again, because it rejoins
 //! only from members that know that it is a member.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{PARTITIONS, PartitionId, PartitionSet};
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::engine::{EngineCommand, MemberListRead, View, peers::peer::Peers, step::Step};
+use crate::engine::{
+    EngineCommand, EvictedStores, EvictionId, MemberListRead, View, peers::peer::Peers, step::Step,
+};
 
 /// How this node and a peer exchange data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,28 +171,6 @@ impl Evictions {
         }
     }
 }
-
-/// One eviction of a store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct EvictionId {
-    /// The store that evicted it.
-    pub by: Uuid,
-    /// Distinguishes several evictions of one store. A store rejoins because of the evictions that
-    /// it knows of. If another member evicted it again without knowing of its return, it rejoins
-    /// once more. The mark is the timestamp of the eviction.
-    pub mark: u64,
-}
-
-impl EvictionId {
-    /// Returns when the eviction was made.
-    #[must_use]
-    pub const fn time(&self) -> Timestamp {
-        Timestamp::from_u64(self.mark)
-    }
-}
-
-/// The evicted stores that have not rejoined yet, each with its evictions.
-pub type EvictedStores = BTreeMap<Uuid, BTreeSet<EvictionId>>;
 
 #[cfg(test)]
 mod tests {

@@ -20,7 +20,7 @@ use crate::{
     engine::{
         Activity, KnownVector, Now, View,
         reports::relay_state::{RelayState, Urgency},
-        scopes::{downloads::EmptyRanges, lost_writes::LostWrites},
+        scopes::{empty_ranges::EmptyRanges, suspicions::Suspicions},
         step::Step,
         transfer::pull_window::PullWindow,
         view::root_digest,
@@ -87,7 +87,7 @@ pub(crate) struct Peer {
     /// Those of `rejoins` for which it has asked, as our hub.
     pub(crate) resets: BTreeSet<PartitionId>,
     /// If it is a scoped leaf: the partitions of user data that it may have to reset.
-    pub(crate) lost_writes: LostWrites,
+    pub(crate) lost_writes: Suspicions,
     pub(crate) empty_ranges: EmptyRanges,
     /// At a scoped leaf: the hash of the hub's unclaimed dots in each partition, and the id of the
     /// first pull that brings these cells.

@@ -5,55 +5,16 @@
 //! *empty*. Empty ranges are joined, and travel with the next push of their partition or with the
 //! next report. So a leaf pays little for the writes of a hub to other scopes.
 
-use std::collections::BTreeMap;
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
+use grapevine_model::{CommitRecord, PartitionId, PartitionSet};
 
-use grapevine_crdt::raw::{CausalContext, Dot, ReplicaId, Seq, VersionVector};
-use grapevine_model::{CommitRecord, LeafScope, PartitionId, PartitionSet, ScopeFilter};
-
+use super::empty_ranges::needs;
 use crate::{
     Message,
     engine::{
         EngineCommand, View, cluster_state::ClusterState, peers::peer::PullReason, step::Step,
     },
 };
-
-/// The empty ranges that one leaf has not been sent yet, as `(after, upto)`.
-#[derive(Debug, Default)]
-pub(crate) struct EmptyRanges(BTreeMap<PartitionId, BTreeMap<ReplicaId, (Seq, Seq)>>);
-
-impl EmptyRanges {
-    /// After a gap, the leaf has to pull anyway, so the older range is dropped.
-    fn add(&mut self, record: &CommitRecord) {
-        let ranges = self.0.entry(record.partition).or_default();
-        let earlier = ranges.get(&record.replica);
-        let joined = earlier.filter(|(after, upto)| (*after..=*upto).contains(&record.after));
-        let after = joined.map_or(record.after, |(after, _)| *after);
-        ranges.insert(record.replica, (after, record.upto));
-    }
-
-    fn take(&mut self, partition: PartitionId, filter: &ScopeFilter) -> Vec<CommitRecord> {
-        let ranges = self.0.remove(&partition).into_iter().flatten();
-        let to_record = |(replica, (after, upto))| CommitRecord {
-            partition,
-            replica,
-            after,
-            upto,
-            needs: needs(filter, &CausalContext::default()),
-            entities: Vec::new(),
-        };
-        ranges.map(to_record).collect()
-    }
-}
-
-/// Returns the writes that the leaf needs before a record. It needs the scope mark too, because the
-/// record lacks the cells of any other version of its scope.
-fn needs(filter: &ScopeFilter, writes: &CausalContext) -> CausalContext {
-    let visible = writes.iter().filter(|dot| filter.is_visible(dot.replica));
-    let mark = Dot::new(LeafScope::MARK, filter.scope.version());
-    visible
-        .chain(Some(mark).filter(|mark| mark.seq > Seq::ZERO))
-        .collect()
-}
 
 /// Pushes the part of `records` that a scoped leaf gets.
 pub(crate) fn push(
@@ -111,7 +72,7 @@ pub(crate) fn push(
 /// Pushes all empty ranges of a leaf. Otherwise the next report would make it pull them.
 pub(crate) fn push_empty_ranges(step: &mut Step<'_>, cluster: &mut ClusterState, leaf: ReplicaId) {
     if let (Some(filter), Some(peer)) = (cluster.projections.filter(leaf), cluster.peers.up(leaf))
-        && !peer.empty_ranges.0.is_empty()
+        && !peer.empty_ranges.is_empty()
     {
         let ranges = PartitionId::all().flat_map(|id| peer.empty_ranges.take(id, filter));
         step.commands

@@ -25,7 +25,7 @@ use grapevine_model::{
 use super::{request_encoding::RequestEncoding, withheld_counters::WithheldCounters};
 use crate::{
     PageId,
-    engine::{EngineConfig, Now, peers::peer::PullReason, scopes::lost_writes::Fetched},
+    engine::{EngineConfig, Now, peers::peer::PullReason, scopes::suspicions::Fetched},
 };
 
 /// Maximum number of pages of one pull that wait to be committed. The next page is requested once

@@ -17,7 +17,7 @@ use crate::{
         apply_queue::Purpose,
         cluster_state::ClusterState,
         peers::{peer::PullReason, violation::Violation},
-        scopes::{lost_writes::Fetched, uploads},
+        scopes::{suspicions::Fetched, uploads},
         shards::horizon,
         step::Step,
         transfer::{pull::Pull, pull_messages, rejoins::Rejoins, resets, scope},
