@@ -69,7 +69,7 @@ impl BundleLink {
             membership.cut = self.store.snapshot().state().cut();
             // A hub has other data than a scoped leaf.
             let has_all_data = !self.store.identity().is_scoped();
-            membership.digests = driver.export_digests().filter(|_| has_all_data);
+            membership.digests = driver.bundles.export_digests().filter(|_| has_all_data);
         }
         membership.evictions = self.member_list().read()?.known_evictions();
         Ok(codec::encode(&membership)?)
@@ -81,7 +81,7 @@ impl BundleLink {
     async fn settled_reports(&self, driver: &Driver) -> Vec<Report> {
         let deadline = Instant::now() + SETTLED_WITHIN;
         loop {
-            let reports = driver.export_reports().await;
+            let reports = driver.bundles.export_reports().await;
             let is_ours = |report: &&Report| Some(report.origin) == self.store.replica();
             let is_settled = reports.iter().find(is_ours).is_none_or(|ours| ours.settled);
             if is_settled || Instant::now() >= deadline {
@@ -101,7 +101,10 @@ impl BundleLink {
         leaf: Option<&str>,
     ) -> Result<ImportStats, BundleError> {
         let is_trusted = input.is_trusted();
-        let _importing = self.driver.as_ref().map(Driver::importing);
+        let _importing = self
+            .driver
+            .as_ref()
+            .map(|driver| driver.bundles.importing());
         let was_standalone = self.store.snapshot().state().is_standalone();
         let mut check = EvictionCheck {
             link: self,
@@ -170,7 +173,9 @@ impl BundleLink {
         is_returning: bool,
     ) -> Result<u64, StoreError> {
         let saved = self.repairs();
-        let comparison = driver.compare_bundle(digests, saved.for_import(is_returning));
+        let comparison = driver
+            .bundles
+            .compare(digests, saved.for_import(is_returning));
         let (differing, repairs) = Handle::current()
             .block_on(comparison)
             .ok_or(StoreError::Closed)?;
@@ -201,7 +206,7 @@ impl BundleLink {
         if let Some(driver) = &self.driver {
             let members = self.member_list().read()?.incarnations();
             let reports = exporter.into_reports(&self.store.snapshot().state().cut(), &members);
-            Handle::current().block_on(driver.import_reports(reports));
+            Handle::current().block_on(driver.bundles.import_reports(reports));
         }
         Ok(())
     }

@@ -10,7 +10,8 @@
 //! * `transfer` reads pages for peers, and passes their operations to the store in order. When the
 //!   store falls behind, the loop stops reading from the links, so TCP slows the peers down.
 //! * Garbage collection (`tasks`) and the check of the stored rows (`scrub`) run in the background.
-//! * `status` has the alarms and the counters.
+//! * `status` has the alarms and the counters, and `clock` the time.
+//! * The layers above use the `handle`, whose parts reach the event loop through `control`.
 //!
 //! Invariants: a peer is up if and only if it has passed the handshake on an open link. The engine
 //! does not hear of other peers. There are at most [`MAX_LINKS`] links. Received messages that are
@@ -19,8 +20,10 @@
 //!
 //! This module does not know gossip, the member list, HTTP, or the meaning of messages.
 
+mod clock;
 mod config;
 mod connect;
+mod control;
 mod event_loop;
 mod guards;
 mod handle;
@@ -36,17 +39,20 @@ mod tick;
 mod topology;
 mod transfer;
 
+pub use clock::ClockMonitor;
 pub use config::{DriverConfig, LocalPeer, MAX_LINKS};
-pub use connect::accept::MAX_LINKS_PER_LEAF;
 pub use connect::handshake_limit::{MAX_HANDSHAKES, MAX_HANDSHAKES_OF_ONE};
+pub use connect::leaf_links::MAX_LINKS_PER_LEAF;
 pub use connect::refusals::{MAX_REFUSED, RefusedStatus};
 pub use grapevine_sync::engine::MemberListRead;
 pub use guards::Guard;
-pub use handle::Driver;
+pub use handle::{
+    Driver, barriers::Barriers, calls::CallLinks, gc::Gc, peers::PeerMonitor, topology::Topology,
+};
 pub use leaf::hub_choice::addresses_of_all_hubs;
 pub use links::accounts::MAX_PEERS_COUNTED;
 pub use links::session::{MAX_ROOM_BYTES, MAX_ROOM_OF_ALL_BYTES};
-pub use links::tcp_fallback::MAX_FALLBACK_BYTES;
+pub use links::tcp_fallback::{MAX_FALLBACK_BYTES, TcpFallback};
 pub use status::counters::DriverTotals;
 pub use status::health::{Alarms, Health, PeerReport};
 pub use tasks::MAX_IDS_A_STEP;

@@ -32,7 +32,7 @@ use tokio::{net::UdpSocket, sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
-use super::{FoundHubs, driver::Driver, transport::NetworkSwitch};
+use super::{FoundHubs, driver::TcpFallback, transport::NetworkSwitch};
 use crate::{
     gossip::{
         sealer::{RandomValues, Sealer},
@@ -161,7 +161,7 @@ impl Gossip {
         clock: Arc<dyn WallClock>,
         socket: UdpSocket,
         keyring: Keyring,
-        tcp_fallback: Option<Driver>,
+        tcp_fallback: Option<TcpFallback>,
     ) -> Self {
         let gossip = Self::off(config, clock);
         let shared = &gossip.shared;

@@ -83,10 +83,11 @@ impl Calls {
     /// A replica may wait `token_wait` for the writes that a call needs.
     #[must_use]
     pub fn new(local: Arc<LocalNode>, token_wait: Duration) -> Self {
-        let driver = local.cluster.driver().cloned();
+        let driver = local.cluster.driver();
         Self {
             timeout: token_wait + CALL_TIMEOUT,
-            client: driver.map(|driver| CallClient::new(driver, EndpointId::Replicas)),
+            client: driver
+                .map(|driver| CallClient::new(driver.calls.clone(), EndpointId::Replicas)),
             sent: Counter::default(),
             failed: Counter::default(),
             local,
@@ -97,7 +98,7 @@ impl Calls {
     #[must_use]
     pub fn serve(&self, endpoint: Endpoint, stopping: CancellationToken) -> BoxFuture<'static, ()> {
         let driver = self.local.cluster.driver();
-        let incoming = driver.and_then(|driver| driver.call_links(EndpointId::Replicas));
+        let incoming = driver.and_then(|driver| driver.calls.take_incoming(EndpointId::Replicas));
         let client = self.client.clone();
         Box::pin(async move {
             let (Some(incoming), Some(client)) = (incoming, client) else {

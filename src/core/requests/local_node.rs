@@ -227,7 +227,7 @@ impl LocalNode {
     /// Returns the store of the only peer of this leaf.
     pub(crate) fn connected_hub(&self) -> Option<Uuid> {
         let our_store = self.store_id();
-        let connected = self.cluster.driver()?.conditions();
+        let connected = self.cluster.driver()?.peers.conditions();
         connected.keys().copied().find(|store| *store != our_store)
     }
 }

@@ -82,7 +82,7 @@ impl Handler<CapacityCall> for Capacities {
     async fn handle(&self, _: CapacityCall) -> Result<Capacity, ServiceError> {
         // A layout needs links between all members. The caller asks again until they are there.
         if let Some(driver) = self.cluster.driver() {
-            driver.request_full_mesh().await;
+            driver.topology.request_full_mesh().await;
         }
         let members = self.cluster.members().await.into_iter();
         let relayed =

@@ -65,7 +65,11 @@ impl StartingFeatures {
         let has_leases = config.features.contains(FeatureName::Lease);
         if !has_leases {
             // Calls about leases then fail at once, and do not wait for a timeout.
-            drop(driver.call_links(grapevine_cluster::calls::EndpointId::Leases));
+            drop(
+                driver
+                    .calls
+                    .take_incoming(grapevine_cluster::calls::EndpointId::Leases),
+            );
         }
         Ok(Self {
             #[cfg(feature = "lease")]

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::{MemberStatus, Route, calls::Call, driver::Driver};
+use grapevine_cluster::{MemberStatus, Route, calls::Call, driver::CallLinks};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Condition, Root};
 use grapevine_sync::engine::BarrierKind;
@@ -48,18 +48,18 @@ pub(crate) type BarrierResult = Result<(), BTreeSet<ReplicaId>>;
 pub(crate) struct HubBusy;
 
 /// Returns `None` if no hub responds.
-pub(crate) async fn fetch_hub_view(driver: &Driver) -> Option<HubView> {
-    let (hub, _) = driver.hub_connection().await?;
+pub(crate) async fn fetch_hub_view(links: &CallLinks) -> Option<HubView> {
+    let (hub, _) = links.hub_connection().await?;
     hub.call(&MembersCall, RESPONSE_TIMEOUT).await.ok()
 }
 
 /// Lets the hub run a barrier. Returns `None` if no hub responds.
 pub(crate) async fn request_barrier(
-    driver: &Driver,
+    links: &CallLinks,
     kind: BarrierKind,
     within: Duration,
 ) -> Option<BarrierResult> {
-    let (hub, ourselves) = driver.hub_connection().await?;
+    let (hub, ourselves) = links.hub_connection().await?;
     let leaver = (kind != BarrierKind::Convergence).then_some(ourselves);
     let call = BarrierCall { leaver, within };
     hub.call(&call, within + RESPONSE_TIMEOUT).await.ok()

@@ -38,7 +38,7 @@ pub(crate) fn start(node: &Arc<NodeContext>, view: Arc<dyn ClusterView>) {
     let mut endpoint = Endpoint::default();
     endpoint.register::<MembersCall>(Arc::clone(&server));
     endpoint.register::<BarrierCall>(server);
-    if let Some(links) = node.driver.call_links(EndpointId::Leaves) {
+    if let Some(links) = node.driver.calls.take_incoming(EndpointId::Leaves) {
         let serving = endpoint.serve(links, node.stopping.clone(), Duration::ZERO);
         node.tasks.spawn(serving);
     }

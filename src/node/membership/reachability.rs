@@ -93,7 +93,7 @@ impl Reachability {
             let hubs = self.other_hubs(&address);
             // A failure stays when its link ends, because that is when the address is needed.
             checks.retain(|store, _| hubs.contains_key(store));
-            let linked = self.node.driver.conditions();
+            let linked = self.node.driver.peers.conditions();
             for store in hubs.keys().filter(|store| linked.contains_key(store)) {
                 checks.entry(*store).or_insert_with(Check::new);
             }
@@ -129,7 +129,7 @@ impl Reachability {
             peer: &hub.peer,
         };
         // The connection ends with this client, so an idle cluster pays nothing for it.
-        let client = CallClient::new(self.node.driver.clone(), EndpointId::Replicas);
+        let client = CallClient::new(self.node.driver.calls.clone(), EndpointId::Replicas);
         let call = DialBackCall(address.to_owned());
         let failure = match client.call(callee, &call, CALL_TIMEOUT).await {
             Ok(Some(replica)) if Some(replica) == self.node.store.replica() => {
@@ -174,7 +174,7 @@ impl Reachability {
 
 impl Handler<DialBackCall> for Reachability {
     async fn handle(&self, call: DialBackCall) -> Result<Option<ReplicaId>, String> {
-        self.node.driver.identify(&call.0).await
+        self.node.driver.calls.identify(&call.0).await
     }
 }
 

@@ -73,7 +73,7 @@ impl Membership {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_read: Option<LastRead> = None;
         let mut commits = self.node.store.changes();
-        let mut links = self.node.driver.up_changes();
+        let mut links = self.node.driver.peers.up_changes();
         loop {
             if self.is_alone()
                 && last_read
@@ -125,7 +125,7 @@ impl Membership {
     async fn round(&mut self, last_read: &mut Option<LastRead>) -> Result<(), MemberListError> {
         // A write gets a wrong time while the clock is wrong. A node that leaves must not add
         // itself again.
-        let may_write = self.node.driver.clock_fault().is_none() && !self.node.is_leaving();
+        let may_write = self.node.driver.clock.fault().is_none() && !self.node.is_leaving();
         if may_write && self.node.store.replica() != Some(self.replica) {
             self.replica = self.enter().await?;
             tracing::warn!(replica = %self.replica, "this node started a new incarnation");
@@ -162,12 +162,12 @@ impl Membership {
         self.ourselves.secret_fingerprints = self.node.keyring.fingerprints();
         self.set_addresses(&known).await;
         if let Some(new_hub) = self.advertiser.found_hubs.difference(&found_before).next() {
-            self.node.driver.dial_first(new_hub.to_string());
+            self.node.driver.topology.dial_first(new_hub.to_string());
         }
         known.copy_warnings = self.warn_of_copies(&known);
         let known = Arc::new(known);
         self.node.known.send_replace(Arc::clone(&known));
-        let alive = self.node.driver.reachable().await;
+        let alive = self.node.driver.peers.reachable_ids().await;
         if !self.ourselves.is_leaf {
             let members = RoundMembers {
                 ourselves: &self.ourselves,
@@ -186,7 +186,7 @@ impl Membership {
                 read,
                 alone: !self.node.expects_peers(),
             };
-            self.node.driver.set_member_list(member_list).await;
+            self.node.driver.gc.set_member_list(member_list).await;
             if may_write {
                 self.correct_own_entries(&known, &alive).await?;
             }
@@ -278,7 +278,7 @@ impl Membership {
     async fn set_addresses(&self, known: &KnownMembers) {
         let ours = &self.ourselves;
         let leaves = known.leaf_addresses();
-        self.node.driver.set_hubs(known.hubs()).await;
+        self.node.driver.topology.set_hubs(known.hubs()).await;
         self.node.gossip.set_other_nodes(known.gossip.len());
         let is_dialled = |address: &&String| {
             // A leaf does not listen, so a peer may have its address.
@@ -299,6 +299,7 @@ impl Membership {
         let members = member_list.chain(gossip).filter(is_dialled);
         self.node
             .driver
+            .topology
             .set_addresses(seeds.cloned().collect(), members.cloned().collect());
         self.node.gossip.set_found(found_hubs.clone());
         self.node.gossip.exclude(&leaves).await;

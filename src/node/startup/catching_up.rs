@@ -68,13 +68,13 @@ impl CatchUp {
 
     /// Logs each time that this node has caught up after it had lost all its links.
     async fn log_reconnections(&self) {
-        let mut links = self.node.driver.up_changes();
+        let mut links = self.node.driver.peers.up_changes();
         let mut alone_since = None;
         loop {
-            if self.node.driver.is_alone() {
+            if self.node.driver.peers.is_alone() {
                 alone_since.get_or_insert_with(|| received_writes(&self.node.store));
             } else if let Some(writes_before) = alone_since {
-                let peers = self.node.driver.reachable_peers().await;
+                let peers = self.node.driver.peers.reachable().await;
                 let linked: Vec<_> = peers.iter().filter(|peer| peer.status.up).collect();
                 if linked.is_empty() || linked.into_iter().any(|peer| behind(peer).is_some()) {
                     sleep(5 * CHECK_PERIOD).await;
@@ -103,7 +103,7 @@ impl CatchUp {
         if !self.node.has_met_cluster() {
             return Some("this node has not met its cluster".to_owned());
         }
-        let reports = self.node.driver.reachable_peers().await;
+        let reports = self.node.driver.peers.reachable().await;
         let known = self.node.known();
         let up = || reports.iter().filter(|report| report.status.up);
         if let Some(behind) = sources(&self.node, &reports).find_map(behind) {
@@ -145,7 +145,7 @@ impl CatchUp {
 /// Returns true if this node is connected to its cluster, and has fetched all that it knows to
 /// lack. Unlike [`CatchUpStatus`], this never holds for a node that is alone.
 pub(crate) async fn has_downloaded(node: &NodeContext) -> bool {
-    let reports = node.driver.reachable_peers().await;
+    let reports = node.driver.peers.reachable().await;
     let mut sources = sources(node, &reports).peekable();
     node.has_met_cluster()
         && sources.peek().is_some()
@@ -157,7 +157,7 @@ fn sources<'a>(
     node: &NodeContext,
     reports: &'a [PeerReport],
 ) -> impl Iterator<Item = &'a PeerReport> {
-    let conditions = node.driver.conditions();
+    let conditions = node.driver.peers.conditions();
     let condition = move |peer: &PeerReport| conditions.get(&peer.info.as_ref()?.store).copied();
     reports
         .iter()

@@ -116,7 +116,7 @@ pub(crate) async fn start(
     let settings = gossip_config(&config, &store, switch);
     let gossip = match udp {
         Some(socket) => {
-            let fallback = Some(driver.clone());
+            let fallback = Some(driver.tcp_fallback.clone());
             Gossip::start(settings, clock.clone(), socket, keyring.clone(), fallback)
         }
         None => Gossip::off(settings, clock.clone()),

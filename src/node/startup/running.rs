@@ -278,7 +278,7 @@ impl NodeCore {
         add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
         start_workers(&node, &cluster, &service.local.features, metrics);
-        node.spawn_worker(IdempotencyWorker::new(&service, node.driver.stable()));
+        node.spawn_worker(IdempotencyWorker::new(&service, node.driver.gc.stable()));
         node.spawn_worker(DeletionSpaceWorker::new(
             &service,
             tombstone_retention(&node.config),

@@ -133,7 +133,7 @@ impl SeedCheck {
             let nodes = join_all(
                 addresses
                     .iter()
-                    .map(|address| self.node.driver.identify(address)),
+                    .map(|address| self.node.driver.calls.identify(address)),
             )
             .await;
             match nodes.into_iter().filter_map(Result::transpose).collect() {

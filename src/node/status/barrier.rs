@@ -48,8 +48,8 @@ pub(crate) async fn wait_at_hub(
     within: Duration,
 ) -> BarrierResult {
     let deadline = Instant::now() + within;
-    let mut changes = node.driver.changes();
-    let (poll, _polling) = node.driver.poll();
+    let mut changes = node.driver.peers.changes();
+    let (poll, _polling) = node.driver.barriers.poll();
     let mut barrier = Barrier::new(kind, poll);
     let mut completed = None;
     loop {
@@ -57,7 +57,7 @@ pub(crate) async fn wait_at_hub(
         let now = Instant::now();
         let is_late = now >= deadline;
         let is_ready = has_joined(node, view, is_late).await;
-        let Some((checked, status)) = node.driver.check_barrier(barrier).await else {
+        let Some((checked, status)) = node.driver.barriers.check(barrier).await else {
             // The node has stopped or left, so no member is alive for it.
             return if is_ready && kind == BarrierKind::Convergence {
                 Ok(())
@@ -118,7 +118,7 @@ async fn wait_at_leaf(
     let was_offline = live_peers(view).await.is_empty();
     loop {
         let left = deadline - Instant::now();
-        let response = request_barrier(&node.driver, kind, left).await;
+        let response = request_barrier(&node.driver.calls, kind, left).await;
         let is_late = Instant::now() >= deadline;
         let is_ready = has_joined(node, view, is_late).await;
         let pending = match response {
@@ -152,5 +152,7 @@ pub(crate) async fn live_peers(view: &dyn ClusterView) -> BTreeSet<ReplicaId> {
 /// to the running members yet.
 async fn has_joined(node: &NodeContext, view: &dyn ClusterView, is_late: bool) -> bool {
     view.unmet().is_none()
-        && (is_late || view.catching_up().is_none() || !node.driver.reachable().await.is_empty())
+        && (is_late
+            || view.catching_up().is_none()
+            || !node.driver.peers.reachable_ids().await.is_empty())
 }

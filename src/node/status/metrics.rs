@@ -133,7 +133,7 @@ async fn export_traffic(node: &NodeContext, out: &mut Exposition) {
     );
     let help = "Bytes sent to a peer";
     out.counts("grapevine_peer_sent_bytes", help, bytes(|of| of.bytes_out));
-    let waiting = node.driver.reachable_peers().await;
+    let waiting = node.driver.peers.reachable().await;
     let waiting = waiting.iter().filter_map(|report| {
         let name = &report.info.as_ref()?.name;
         Some((labels("peer", name), to_f64(report.waiting_bytes)))

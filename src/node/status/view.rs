@@ -70,7 +70,7 @@ impl MemberView for NodeView {
                 tracing::warn!(%error, "cannot read the member list; using the last known one");
             }
         }
-        let mut members = self.member_statuses(&known, &self.node.driver.peers().await);
+        let mut members = self.member_statuses(&known, &self.node.driver.peers.all().await);
         if let Some(ourselves) = members
             .iter_mut()
             .find(|member| member.route == Route::Local)
@@ -81,7 +81,7 @@ impl MemberView for NodeView {
     }
 
     async fn reachable_members(&self) -> Vec<MemberStatus> {
-        let peers = self.node.driver.reachable_peers().await;
+        let peers = self.node.driver.peers.reachable().await;
         let mut members = self.member_statuses(&self.node.known(), &peers);
         members.retain(|member| member.alive);
         members
@@ -112,7 +112,7 @@ impl ClusterView for NodeView {
     }
 
     fn clock_fault(&self) -> Option<String> {
-        self.node.driver.clock_fault()
+        self.node.driver.clock.fault()
     }
 
     fn unmet(&self) -> Option<String> {
@@ -125,7 +125,7 @@ impl ClusterView for NodeView {
             return None;
         }
         for seed in &self.node.config.seeds {
-            if self.node.driver.identify(seed).await != Ok(None) {
+            if self.node.driver.calls.identify(seed).await != Ok(None) {
                 return Some(seed.clone());
             }
         }
@@ -137,7 +137,7 @@ impl ClusterView for NodeView {
     }
 
     fn probe_peers(&self) {
-        self.node.driver.probe_all();
+        self.node.driver.peers.probe_all();
     }
 }
 
@@ -188,14 +188,15 @@ impl ClusterControl for NodeView {
         let mut warnings = self.node.known().copy_warnings.clone();
         warnings.extend(self.node.eviction_status.borrow().warnings());
         warnings.extend(self.node.driver.hub_warning());
-        warnings.extend(self.node.driver.clock_warning());
+        warnings.extend(self.node.driver.clock.warning());
         warnings.extend(self.reachability.warning());
         warnings.extend(hub_key_warning(&self.node));
         warnings
     }
 
     fn future_timestamps_error(&self) -> Option<String> {
-        self.node.driver.future_timestamps_error()
+        let Driver { clock, peers, .. } = &self.node.driver;
+        clock.future_timestamps_error(peers.is_alone())
     }
 
     async fn has_downloaded(&self) -> bool {
@@ -233,7 +234,7 @@ impl NodeView {
         if !self.node.driver.local().is_leaf || members.iter().all(is_known) {
             return true;
         }
-        let Some(view) = fetch_hub_view(&self.node.driver).await else {
+        let Some(view) = fetch_hub_view(&self.node.driver.calls).await else {
             return false;
         };
         let has_all_data = !self.node.store.identity().is_scoped();
@@ -263,7 +264,7 @@ impl NodeView {
             member.ephemeral = info.ephemeral;
         }
         let traffic = self.node.driver.traffic_by_peer();
-        let conditions = self.node.driver.conditions();
+        let conditions = self.node.driver.peers.conditions();
         for report in reports {
             let status = &report.status;
             let name = |relay| {

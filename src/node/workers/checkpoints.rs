@@ -85,7 +85,11 @@ impl Worker for CheckpointWorker {
                 |key: &str| (prunes_all || key == origin) && is_chosen(ours, &alive, key);
             checkpoints.prune(is_chosen).await?;
         }
-        self.node.driver.set_horizon(checkpoints.horizon()?).await;
+        self.node
+            .driver
+            .gc
+            .set_horizon(checkpoints.horizon()?)
+            .await;
         Ok(())
     }
 }

@@ -148,7 +148,7 @@ impl Expiry {
             store: node.store.clone(),
             cluster,
             clock: node.store.confirmed_clock().clone(),
-            stable: node.driver.stable(),
+            stable: node.driver.gc.stable(),
             max_clock_skew_ms: config.max_clock_skew_ms,
             max_retained_bytes: config.retain_expired_mib.saturating_mul(1_024 * 1_024),
             remember_deletions_ms: config.remember_deletions_s.saturating_mul(1_000),

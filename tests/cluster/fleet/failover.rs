@@ -32,6 +32,7 @@ async fn a_leaf_leaves_a_hub_that_cannot_store_and_stays_if_no_hub_can() {
         })
         .await;
     shop.driver()
+        .topology
         .set_addresses(names.map(String::from).into(), BTreeSet::new());
     let first = hub_of(&shop, &hubs).await;
     let second = &hubs[1 - first];

@@ -204,7 +204,7 @@ fn websockets_need_a_secret_a_leaf_that_dials_and_a_hub_that_accepts() {
 /// Waits until the only link of `leaf` leads to one of `hubs`, and returns its index.
 pub(super) async fn hub_of(leaf: &TestNode, hubs: &[TestNode]) -> usize {
     eventually("a link to a hub", async || {
-        let peers = leaf.driver().peers().await;
+        let peers = leaf.driver().peers.all().await;
         let up = peers.iter().find(|peer| peer.status.up)?;
         hubs.iter()
             .position(|hub| hub.store().replica() == Some(up.status.replica))
@@ -232,6 +232,7 @@ async fn a_leaf_returns_to_the_hub_that_it_prefers_after_a_failover() {
         })
         .await;
     shop.driver()
+        .topology
         .set_addresses(names.map(String::from).into(), BTreeSet::new());
     let preferred = hub_of(&shop, &hubs).await;
     all_equal(&[&hubs[0], &hubs[1], &shop]).await;

@@ -319,7 +319,10 @@ impl Sites {
         for (node, name) in self.nodes.iter().zip(names) {
             let others = names.iter().filter(|other| *other != name);
             let others: BTreeSet<String> = others.map(|other| (*other).to_owned()).collect();
-            node.peer.driver().set_addresses(Vec::new(), others);
+            node.peer
+                .driver()
+                .topology
+                .set_addresses(Vec::new(), others);
         }
         for node in &self.nodes {
             let is_connected = async || (node.peer.up().await == names.len() - 1).then_some(());

@@ -90,7 +90,9 @@ impl Pair {
     async fn exchange(&self) -> (Duration, u64) {
         let network = MemoryNetwork::default();
         let drivers = self.start(&network);
-        drivers[1].set_addresses(Vec::new(), BTreeSet::from(["ann".to_owned()]));
+        drivers[1]
+            .topology
+            .set_addresses(Vec::new(), BTreeSet::from(["ann".to_owned()]));
         while drivers[0].totals().handshakes == 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }

@@ -85,7 +85,7 @@ fn patient(config: &mut DriverConfig) {
 
 /// The number of bytes that wait for the peer with the longest queue.
 async fn waiting_bytes(peer: &TestNode) -> usize {
-    let reports = peer.driver().peers().await;
+    let reports = peer.driver().peers.all().await;
     let waiting = reports.iter().map(|report| report.waiting_bytes);
     waiting.max().unwrap_or_default()
 }

@@ -109,7 +109,7 @@ impl ClusterView for FakeCluster {
     fn probe_peers(&self) {
         self.peer_requests.fetch_add(1, Ordering::SeqCst);
         if let Some(driver) = &self.driver {
-            driver.probe_all();
+            driver.peers.probe_all();
         }
     }
 

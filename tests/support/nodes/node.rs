@@ -199,12 +199,14 @@ impl TestNode {
     /// Sets the names that the driver dials.
     pub fn knows(&self, addresses: &[&str]) {
         let addresses = addresses.iter().map(|address| (*address).to_owned());
-        self.driver().set_addresses(Vec::new(), addresses.collect());
+        self.driver()
+            .topology
+            .set_addresses(Vec::new(), addresses.collect());
     }
 
     /// Returns the number of peers that are up.
     pub async fn up(&self) -> usize {
-        let reports = self.driver().peers().await;
+        let reports = self.driver().peers.all().await;
         reports.iter().filter(|report| report.status.up).count()
     }
 

@@ -46,7 +46,7 @@ impl Survey {
     pub(super) async fn take(layouts: &Layouts) -> Result<Self, ServiceError> {
         let began = Instant::now();
         let is_connecting = match layouts.local.cluster.driver() {
-            Some(driver) => driver.request_full_mesh().await,
+            Some(driver) => driver.topology.request_full_mesh().await,
             None => false,
         };
         loop {

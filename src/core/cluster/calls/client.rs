@@ -17,7 +17,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{Call, CallConnection, CallError, EndpointId};
-use crate::{driver::Driver, mutex::lock};
+use crate::{driver::CallLinks, mutex::lock};
 
 /// The timeout for a new connection. It takes up to five round trips.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,7 +47,7 @@ pub struct Callee<'a> {
 pub struct CallClient(Arc<Inner>);
 
 struct Inner {
-    driver: Driver,
+    links: CallLinks,
     endpoint: EndpointId,
     /// The connections, by the id of the store of the other node.
     connections: Mutex<BTreeMap<Uuid, DialState>>,
@@ -59,9 +59,9 @@ type DialState = watch::Receiver<Option<Result<Arc<CallConnection>, String>>>;
 impl CallClient {
     /// Returns a client without connections.
     #[must_use]
-    pub fn new(driver: Driver, endpoint: EndpointId) -> Self {
+    pub fn new(links: CallLinks, endpoint: EndpointId) -> Self {
         Self(Arc::new(Inner {
-            driver,
+            links,
             endpoint,
             connections: Mutex::default(),
         }))
@@ -70,7 +70,7 @@ impl CallClient {
     /// Returns true if this node is a leaf, whose link is metered.
     #[must_use]
     pub fn is_leaf(&self) -> bool {
-        self.0.driver.local().is_leaf
+        self.0.links.is_leaf()
     }
 
     /// Sends `call` to `node`. Waits at most `within`, including the time to connect.
@@ -170,7 +170,7 @@ impl CallClient {
     async fn dial(&self, node: Callee<'_>) -> Result<Arc<CallConnection>, String> {
         let peer = self.address(node)?;
         let mut result = Err("it has no address".to_owned());
-        for address in self.0.driver.call_addresses(node.store, &peer) {
+        for address in self.0.links.addresses(node.store, &peer) {
             result = self.dial_at(&address, node).await;
             if result.is_ok() {
                 break;
@@ -189,7 +189,7 @@ impl CallClient {
         } else {
             DIAL_TIMEOUT
         };
-        let dialing = self.0.driver.dial_for_calls(address, self.0.endpoint);
+        let dialing = self.0.links.dial(address, self.0.endpoint);
         let dialed = timeout(within, dialing).await;
         let (info, link) = dialed.map_err(|_| "connecting took too long")??;
         if info.store != node.store {
@@ -203,7 +203,7 @@ impl CallClient {
 
     /// Returns the address at which a node listens now. It may have moved.
     fn address(&self, node: Callee<'_>) -> Result<String, String> {
-        let members = self.0.driver.member_list().members().unwrap_or_default();
+        let members = self.0.links.member_list().members().unwrap_or_default();
         let mut newest_first = members.into_iter().rev();
         let member = newest_first.find(|(_, member)| member.store_id == node.store);
         match member {

@@ -8,4 +8,5 @@ pub(crate) mod credentials;
 pub(crate) mod dialer;
 pub(crate) mod handshake;
 pub(crate) mod handshake_limit;
+pub(crate) mod leaf_links;
 pub(crate) mod refusals;

@@ -26,7 +26,6 @@ use tokio::{
 
 use super::{
     PeerReport,
-    connect::credentials,
     links::peers::Peers,
     shards::ShardMapSource,
     shared::{Inbound, MemoryPermits, Shared},
@@ -149,7 +148,7 @@ impl EventLoop {
         let mut results = Vec::new();
         self.publish_conditions();
         loop {
-            credentials::watch_registry(&shared);
+            shared.credentials.watch_registry();
             if self.peers.is_empty() {
                 self.commits = None;
             }
@@ -217,12 +216,13 @@ impl EventLoop {
         &self,
         list: fn(&Engine, &dyn View, Now) -> Vec<PeerStatus>,
     ) -> Vec<PeerReport> {
-        let now = self.shared.now();
+        let now = self.shared.clock.now();
         let report = |status: PeerStatus| {
             let info = self.peers.info(status.replica);
             PeerReport {
                 info: info.cloned(),
-                clock_offset_ms: info.and_then(|info| self.shared.clocks().offset_ms(info, now)),
+                clock_offset_ms: info
+                    .and_then(|info| self.shared.clock.samples().offset_ms(info, now)),
                 waiting_bytes: self.peers.waiting_bytes(status.replica),
                 status,
             }
@@ -254,7 +254,7 @@ impl EventLoop {
         memory: Option<&MemoryPermits>,
     ) {
         let view = StoreView::new(&self.shared);
-        let now = self.shared.now();
+        let now = self.shared.clock.now();
         let mut commands = std::mem::take(&mut self.commands);
         for event in events {
             if self.peers.is_empty() && !matches!(event, Event::Tick) {

@@ -5,8 +5,8 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-/// Counts the guards of one kind of work.
-#[derive(Debug, Default)]
+/// Counts the guards of one kind of work. All clones share the count.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Guards(Arc<AtomicUsize>);
 
 impl Guards {

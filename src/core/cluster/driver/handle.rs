@@ -1,4 +1,12 @@
-//! The driver's handle for the layers above.
+//! The driver's handle for the layers above. It starts and stops the driver, and has the status of
+//! this node. Each other subject is a field with its own type, which does not know [`Driver`].
+
+pub(super) mod barriers;
+mod bundles;
+pub(super) mod calls;
+pub(super) mod gc;
+pub(super) mod peers;
+pub(super) mod topology;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,57 +15,45 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    time::Instant,
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
-use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{Condition, Horizon, PartitionId};
+use grapevine_model::Condition;
 use grapevine_store::Store;
-use grapevine_sync::{
-    EndpointId, HubFitness, PeerInfo, Report,
-    engine::{
-        Barrier, BarrierStatus, BundleDigests, BundleRepairs, Clocks, Engine, Event, EvictionId,
-        LastContact, MAX_CLOCK_AHEAD_MS, MemberListRead, Refusal,
-    },
-};
-use grapevine_util::{
-    clock::{AdjustableClock, WallClock as _},
-    future::boxed,
-    warnings::Warnings,
-};
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use grapevine_sync::HubFitness;
+use grapevine_util::{clock::AdjustableClock, future::boxed, warnings::Warnings};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use uuid::Uuid;
 
+use self::{
+    barriers::Barriers, bundles::Bundles, calls::CallLinks, gc::Gc, peers::PeerMonitor,
+    topology::Topology,
+};
 use super::{
-    Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, PeerReport,
+    Alarms, DriverConfig, DriverTotals, Health, LocalPeer,
+    clock::ClockMonitor,
     connect::{
-        accept::{self, LeafLinks},
-        applicant::MAX_JOINS,
-        call_links::{self, MAX_CALL_LINKS_WAITING},
-        credentials::guard,
-        dialer,
-        refusals::Refusals,
+        accept, applicant::MAX_JOINS, call_links::MAX_CALL_LINKS_WAITING, credentials::Credentials,
+        dialer, refusals::Refusals,
     },
-    event_loop::{Control, EventLoop},
+    control::ControlSender,
+    event_loop::EventLoop,
     guards::Guards,
     leaf::uplink,
     links::{
         accounts::TrafficStats,
         session::{self, MAX_ROOM_OF_ALL_BYTES},
-        tcp_fallback::MAX_FALLBACK_WAITING,
+        tcp_fallback::{MAX_FALLBACK_WAITING, TcpFallback},
     },
     scrub,
     shared::{Addresses, Shared, UpPeers},
     store_view::StoreView,
-    topology::overlay::Hub,
     transfer::partials::PartialPages,
 };
 use crate::{
-    MemberList, RefusedStatus, ShardMap,
-    calls::{CallConnection, CallLink},
+    RefusedStatus, ShardMap,
+    calls::CallLink,
     entries::{entry_id, write_entry},
     mutex::lock,
     registry::Registry,
@@ -70,23 +66,32 @@ const MAX_INBOUND_WAITING: usize = 256;
 /// Maximum number of requests from the layers above that wait.
 const MAX_CONTROL_WAITING: usize = 256;
 
-/// Gossip messages that came through links to peers, each with the address of its sender.
-type FallbackReceiver = mpsc::Receiver<(SocketAddr, Bytes)>;
-
 /// A running driver. Cheap to clone; all clones share one driver.
 #[derive(Clone)]
 pub struct Driver {
+    /// Decides which nodes are dialled.
+    pub topology: Topology,
+    /// Shows which peers are up, and how far each has synced.
+    pub peers: PeerMonitor,
+    /// Opens and accepts connections for calls.
+    pub calls: CallLinks,
+    /// Finds out whether all members have certain writes.
+    pub barriers: Barriers,
+    /// Takes the member list and the horizon, and shows the stable writes.
+    pub gc: Gc,
+    /// Says whether the clock of this node is wrong.
+    pub clock: Arc<ClockMonitor>,
+    /// Carries the gossip messages that are too large for a datagram.
+    pub tcp_fallback: TcpFallback,
+    pub(crate) bundles: Bundles,
     shared: Arc<Shared>,
-    control: mpsc::Sender<Control>,
-    addresses: watch::Sender<Arc<Addresses>>,
-    gossip_receiver: Arc<tokio::sync::Mutex<FallbackReceiver>>,
-    call_links: Arc<Mutex<[Option<mpsc::Receiver<CallLink>>; 4]>>,
+    control: ControlSender,
 }
 
 impl Driver {
     /// Starts to sync `store`, with peers that connect to `listener` and with those that
-    /// `connector` reaches at the addresses of [`Self::set_addresses`]. No peer is contacted before
-    /// the store has an incarnation.
+    /// `connector` reaches at the addresses of [`Topology::set_addresses`]. No peer is contacted
+    /// before the store has an incarnation.
     #[must_use]
     pub fn start(
         config: DriverConfig,
@@ -105,35 +110,32 @@ impl Driver {
         let (leaf_sender, leaf_links) = mpsc::channel(config.max_links.max(1));
         let call_links = [lease_links, replica_links, id_links, leaf_links];
         // An incarnation can outlive a process. Responses to its earlier polls must not count.
-        let last_poll = AtomicU64::new(store.identity().boots << u32::BITS);
-        let clocks = Clocks::new(config.max_clock_skew_ms).into();
+        let last_poll = Arc::new(AtomicU64::new(store.identity().boots << u32::BITS));
+        let clock = Arc::new(ClockMonitor::new(&config, store.clone(), clock));
         let shared = Arc::new(Shared {
             local: ArcSwap::from_pointee(config.local.clone()),
             link_permits: Arc::new(Semaphore::new(config.max_links)),
             join_permits: Semaphore::new(MAX_JOINS),
-            leaf_links: LeafLinks::default(),
             registry: Registry::new(store.clone(), config.keyring.clone()),
-            credentials: watch::Sender::default(),
+            credentials: Credentials::new(store.clone(), config.keyring.clone()),
             config,
             store,
             clock,
-            started: Instant::now(),
             accounts: TrafficStats::default(),
             counters: Mutex::default(),
             warnings: Warnings::default(),
-            clocks,
             refusals: Refusals::default(),
             handshakes: Arc::default(),
             gossip_sender,
             call_links: [lease_sender, replica_sender, id_sender, leaf_sender],
             shards: watch::Sender::default(),
             phase: watch::Sender::new(Condition::CatchingUp),
-            conditions: ArcSwap::default(),
+            conditions: Arc::default(),
             inbound: inbound_sender,
             memory: Arc::new(Semaphore::new(MAX_ROOM_OF_ALL_BYTES)),
             up: watch::Sender::new(Arc::new(UpPeers::new())),
             returned: watch::Sender::new(BTreeSet::new()),
-            horizon: ArcSwap::default(),
+            horizon: Arc::default(),
             stable: watch::Sender::default(),
             partials: PartialPages::default(),
             last_report_serial: AtomicU64::new(0),
@@ -145,7 +147,7 @@ impl Driver {
             tasks: TaskTracker::new(),
             addresses: targets,
             selection: watch::Sender::default(),
-            overlay_hubs: ArcSwap::default(),
+            overlay_hubs: Arc::default(),
             uplink: ArcSwapOption::empty(),
             redial: watch::Sender::default(),
             network_fitness: Mutex::default(),
@@ -161,126 +163,60 @@ impl Driver {
         } else {
             tasks.spawn(boxed(dialer::run(Arc::clone(&shared))));
         }
+        let control = ControlSender(control_sender);
+        Self::new(shared, control, addresses, gossip_receiver, call_links)
+    }
+
+    /// Gives each subject its parts.
+    fn new(
+        shared: Arc<Shared>,
+        control: ControlSender,
+        addresses: watch::Sender<Arc<Addresses>>,
+        gossip_receiver: mpsc::Receiver<(SocketAddr, Bytes)>,
+        call_links: [mpsc::Receiver<CallLink>; 4],
+    ) -> Self {
         Self {
+            topology: Topology {
+                control: control.clone(),
+                addresses,
+                overlay_hubs: Arc::clone(&shared.overlay_hubs),
+                redial: shared.config.local.is_leaf.then(|| shared.redial.clone()),
+            },
+            peers: PeerMonitor {
+                control: control.clone(),
+                up: shared.up.clone(),
+                changes: shared.changes.clone(),
+                conditions: Arc::clone(&shared.conditions),
+            },
+            calls: CallLinks {
+                control: control.clone(),
+                shared: Arc::clone(&shared),
+                incoming: Arc::new(Mutex::new(call_links.map(Some))),
+            },
+            barriers: Barriers {
+                control: control.clone(),
+                last_poll: Arc::clone(&shared.last_poll),
+                polls: shared.polls.clone(),
+            },
+            gc: Gc {
+                control: control.clone(),
+                horizon: Arc::clone(&shared.horizon),
+                stable: shared.stable.clone(),
+                returned: shared.returned.subscribe(),
+            },
+            clock: Arc::clone(&shared.clock),
+            tcp_fallback: TcpFallback {
+                control: control.clone(),
+                received: Arc::new(gossip_receiver.into()),
+            },
+            bundles: Bundles {
+                control: control.clone(),
+                store: shared.store.clone(),
+                imports: shared.imports.clone(),
+            },
             shared,
-            control: control_sender,
-            addresses,
-            gossip_receiver: Arc::new(gossip_receiver.into()),
-            call_links: Arc::new(Mutex::new(call_links.map(Some))),
+            control,
         }
-    }
-
-    /// Chooses the links to `hubs`, which include this node. Call it regularly, and before
-    /// [`Self::set_addresses`] gets their addresses. Without it, the driver dials every address.
-    pub async fn set_hubs(&self, hubs: BTreeMap<ReplicaId, Hub>) {
-        self.request(|driver| driver.follow_overlay(hubs)).await;
-    }
-
-    /// Returns the reachable hubs with their stores, if the cluster is too large for a full mesh.
-    /// Most of them have no link to this node, but they take calls.
-    #[must_use]
-    pub fn overlay_hubs(&self) -> Arc<BTreeMap<ReplicaId, Uuid>> {
-        self.shared.overlay_hubs.load_full()
-    }
-
-    /// Dials all hubs for a minute. Returns false if this node does so anyway.
-    pub async fn request_full_mesh(&self) -> bool {
-        self.request(|event_loop| event_loop.overlay.request_full_mesh(Instant::now()))
-            .await
-    }
-
-    /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until
-    /// they are removed. A leaf tries `seeds` first, which can also be URLs.
-    pub fn set_addresses(&self, seeds: Vec<String>, mut members: BTreeSet<String>) {
-        members.retain(|member| !seeds.contains(member));
-        let addresses = Addresses { seeds, members };
-        self.addresses.send_if_modified(|current| {
-            let changed = **current != addresses;
-            if changed {
-                *current = Arc::new(addresses);
-            }
-            changed
-        });
-    }
-
-    /// Makes a leaf without a link dial `address` at once. It must be one of its addresses.
-    pub fn dial_first(&self, address: String) {
-        if self.shared.config.local.is_leaf {
-            self.shared.redial.send_replace(Some(address));
-        }
-    }
-
-    /// Asks all members for new reports, until the guard is dropped. Returns the number of the
-    /// poll, for a [`Barrier`].
-    pub fn poll(&self) -> (u64, Guard) {
-        let number = self.shared.last_poll.fetch_add(1, Ordering::SeqCst) + 1;
-        (number, self.shared.polls.enter())
-    }
-
-    /// Advances `barrier` by the newest reports. Returns `None` once the driver has stopped.
-    pub async fn check_barrier(&self, mut barrier: Barrier) -> Option<(Barrier, BarrierStatus)> {
-        self.request(move |driver| {
-            let view = StoreView::new(&driver.shared);
-            let status = driver
-                .engine
-                .check_barrier(&mut barrier, &view, driver.shared.now());
-            for peer in &status.probes {
-                driver.step(Event::Probe(*peer));
-            }
-            Some((barrier, status))
-        })
-        .await
-    }
-
-    /// Returns the connection for the calls of this leaf to its hub, and the replica id under which
-    /// that hub knows the leaf. Returns `None` without a link.
-    pub async fn hub_connection(&self) -> Option<(Arc<CallConnection>, ReplicaId)> {
-        self.request(|event_loop| {
-            let link = event_loop.peers.links().next()?;
-            Some((link.hub.clone()?, link.ours))
-        })
-        .await
-    }
-
-    /// Returns a new report of this node and the newest ones of the other members, for a bundle.
-    /// Empty once the driver has stopped.
-    pub async fn export_reports(&self) -> Vec<Report> {
-        self.request(|EventLoop { engine, shared, .. }| {
-            engine.export_reports(shared.now(), &StoreView::new(shared))
-        })
-        .await
-    }
-
-    pub(crate) fn export_digests(&self) -> Option<BundleDigests> {
-        BundleDigests::new(&StoreView::new(&self.shared))
-    }
-
-    /// Returns the number of partitions that differ from an imported bundle, and their repairs. It
-    /// also raises the alarm. Returns `None` once the driver has stopped.
-    pub(crate) async fn compare_bundle(
-        &self,
-        digests: BundleDigests,
-        mut repairs: BundleRepairs,
-    ) -> Option<(u64, BundleRepairs)> {
-        self.request(move |EventLoop { engine, shared, .. }| {
-            let view = StoreView::new(shared);
-            let differing = engine.compare_bundle(&digests, &mut repairs, &view, shared.now());
-            shared.counters().divergences += differing;
-            Some((differing, repairs))
-        })
-        .await
-    }
-
-    /// Takes the reports of an imported bundle.
-    pub async fn import_reports(&self, reports: Vec<Report>) {
-        self.submit(|driver| driver.step(Event::Reports(reports)))
-            .await;
-    }
-
-    /// Says that a bundle is being imported, until the guard is dropped. The import must check for
-    /// evictions after this call. Meanwhile, the reports of this node are not settled.
-    pub fn importing(&self) -> Guard {
-        self.shared.imports.enter()
     }
 
     /// Returns how this node introduces itself to peers.
@@ -295,33 +231,6 @@ impl Driver {
         local.http = http;
         local.peer = peer;
         self.shared.local.store(Arc::new(local));
-    }
-
-    /// Sends a gossip message that is too large for a datagram over the link to the peer that
-    /// listens at `to`. The message is dropped if there is no link or the driver is busy. Returns
-    /// false if it is too large for a link too.
-    #[must_use]
-    pub fn send_gossip(&self, to: SocketAddr, message: Bytes) -> bool {
-        if message.len() > MAX_FALLBACK_BYTES {
-            return false;
-        }
-        let send: Control = Box::new(move |driver| driver.send_gossip(to, message));
-        let _busy = self.control.try_send(send);
-        true
-    }
-
-    /// Returns the next gossip message that arrives over a link, with the address at which its
-    /// sender listens for peers. Cancel safe.
-    pub(crate) async fn receive_gossip(&self) -> (SocketAddr, Bytes) {
-        let received = self.gossip_receiver.lock().await.recv().await;
-        received.expect("the driver holds the sender")
-    }
-
-    /// Returns the connections that other nodes open for the calls of `endpoint`. Returns `None`
-    /// after the first call.
-    #[must_use]
-    pub fn call_links(&self, endpoint: EndpointId) -> Option<mpsc::Receiver<CallLink>> {
-        lock(&self.call_links)[endpoint as usize].take()
     }
 
     /// Returns the shard map, which is `None` until the cluster has a layout.
@@ -340,13 +249,6 @@ impl Driver {
         });
     }
 
-    /// Returns the conditions of this node and of the peers that are up, by the ids of their
-    /// stores.
-    #[must_use]
-    pub fn conditions(&self) -> Arc<BTreeMap<Uuid, Condition>> {
-        self.shared.conditions.load_full()
-    }
-
     /// Sets the fitness that this hub tells leaves while its disk works.
     pub fn set_network_fitness(&self, fitness: HubFitness) {
         *lock(&self.shared.network_fitness) = fitness;
@@ -359,96 +261,19 @@ impl Driver {
         lock(&uplink.warning).clone()
     }
 
-    pub(crate) fn member_list(&self) -> MemberList {
-        MemberList::new(self.shared.store.clone())
-    }
-
-    /// Sends a probe to every peer that is up. Dropped if the driver is busy.
-    pub fn probe_all(&self) {
-        let probe: Control = Box::new(|driver| driver.step(Event::ProbeAll));
-        let _busy = self.control.try_send(probe);
-    }
-
-    /// Returns the state of all nodes that were up since the start or have reported. Empty once the
-    /// driver has stopped.
-    pub async fn peers(&self) -> Vec<PeerReport> {
-        self.request(|event_loop| event_loop.reports(Engine::peers))
-            .await
-    }
-
-    /// Like [`Self::peers`], without the nodes that are away. That is much cheaper in a fleet.
-    pub async fn reachable_peers(&self) -> Vec<PeerReport> {
-        self.request(|event_loop| event_loop.reports(Engine::reachable_peers))
-            .await
-    }
-
-    /// Returns the last contact with each of the [`Self::peers`].
-    pub async fn last_contacts(&self) -> BTreeMap<ReplicaId, LastContact> {
-        self.request(|event_loop| {
-            let shared = &event_loop.shared;
-            event_loop
-                .engine
-                .last_contacts(&StoreView::new(shared), shared.now())
-        })
-        .await
-    }
-
-    /// Returns the nodes to which links lead, directly or through others.
-    pub async fn reachable(&self) -> BTreeSet<ReplicaId> {
-        self.request(|driver| driver.engine.reachable().collect())
-            .await
-    }
-
-    /// Sets the content of the member list. Nothing is garbage-collected before the first call.
-    /// Waits for the driver, because this update must not be lost.
-    pub async fn set_member_list(&self, member_list: MemberListRead) {
-        let us = self.shared.store.identity().store_id;
-        self.submit(move |event_loop| {
-            if !member_list.evicted.contains_key(&us) {
-                event_loop.shared.returned.send_replace(BTreeSet::new());
-            }
-            event_loop.step(Event::MemberList(member_list));
-        })
-        .await;
-    }
-
-    /// Sets the horizon: deletions by users that it covers can be garbage-collected once every
-    /// member has them. Before the first call, all deletions by users are kept.
-    pub async fn set_horizon(&self, horizon: Arc<Horizon>) {
-        if !Arc::ptr_eq(&self.shared.horizon.load(), &horizon) {
-            self.shared.horizon.store(horizon);
-            self.submit(|driver| driver.step(Event::HorizonAdvanced))
-                .await;
-        }
-    }
-
-    /// Returns the causally stable writes of each partition: every member has reported them, and
-    /// this node has all that the members wrote before. Only partitions with tombstones are up to
-    /// date.
-    #[must_use]
-    pub fn stable(&self) -> watch::Receiver<BTreeMap<PartitionId, VersionVector>> {
-        self.shared.stable.subscribe()
-    }
-
-    /// Returns the evictions of this store after which it has rejoined every partition.
-    #[must_use]
-    pub fn returned(&self) -> BTreeSet<EvictionId> {
-        self.shared.returned.borrow().clone()
-    }
-
     /// Returns true if this node has damaged entities of which no peer that is up has a copy.
     pub async fn lacks_copy(&self) -> bool {
         let is_damaged = !self.shared.store.snapshot().state().damaged().is_empty();
         let check =
             |driver: &mut EventLoop| driver.engine.lacks_copy(&StoreView::new(&driver.shared));
-        is_damaged && self.request(check).await
+        is_damaged && self.control.request(check).await
     }
 
     /// Returns the state of the partitions. A stopped driver reports only the alarms.
     pub async fn health(&self) -> Health {
-        let status = self.request(|EventLoop { engine, shared, .. }| {
+        let status = self.control.request(|EventLoop { engine, shared, .. }| {
             let view = StoreView::new(shared);
-            let now = shared.now();
+            let now = shared.clock.now();
             (engine.gc_status(&view, now), engine.divergences(now))
         });
         let (collection, divergences) = status.await;
@@ -469,57 +294,7 @@ impl Driver {
     /// at most [`MAX_REFUSED`](super::MAX_REFUSED) of each.
     #[must_use]
     pub fn refused(&self) -> Vec<RefusedStatus> {
-        self.shared.refusals.recent(self.shared.now())
-    }
-
-    /// Returns why this node should accept no writes now, if its own clock is wrong.
-    #[must_use]
-    pub fn clock_fault(&self) -> Option<String> {
-        self.shared.clock_fault()
-    }
-
-    /// Returns a warning if this leaf uses the time of its hub, because its own clock is wrong.
-    #[must_use]
-    pub fn clock_warning(&self) -> Option<String> {
-        self.shared.clock_warning()
-    }
-
-    /// Returns why peers refuse this node although its clock is right: no peer is up, and the store
-    /// has timestamps from a clock that was far ahead.
-    #[must_use]
-    pub fn future_timestamps_error(&self) -> Option<String> {
-        let now = self.shared.now();
-        let stored = self.shared.store.snapshot().state().clock();
-        // A clock that has fallen back needs no repair of the data.
-        let now_ms = now
-            .unix_ms
-            .max(self.shared.store.confirmed_clock().unix_ms());
-        let ahead_ms = stored.unix_ms().saturating_sub(now_ms);
-        let alone = self.shared.up.borrow().is_empty();
-        (ahead_ms > MAX_CLOCK_AHEAD_MS && alone && self.shared.clocks().are_known(now)).then(|| {
-            format!(
-                "peers refuse this node: its data has timestamps {ahead_ms} ms ahead of its clock, written while the clock was wrong; \
-                 stop the node and run `grapevine repair-clock`"
-            )
-        })
-    }
-
-    /// Returns a counter that changes whenever a peer connects, disconnects, or sends reports.
-    #[must_use]
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.shared.changes.subscribe()
-    }
-
-    /// Returns a receiver that changes whenever a peer connects or disconnects.
-    #[must_use]
-    pub fn up_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
-        self.shared.up.subscribe()
-    }
-
-    /// Returns true if no peer has a link to this node.
-    #[must_use]
-    pub fn is_alone(&self) -> bool {
-        self.shared.up.borrow().is_empty()
+        self.shared.refusals.recent(self.shared.clock.now())
     }
 
     /// Returns the counts since the start.
@@ -554,22 +329,6 @@ impl Driver {
         self.shared.last_report_serial.load(Ordering::SeqCst)
     }
 
-    /// Passes work to the event loop, unless it has stopped. Does not wait for the work.
-    async fn submit(&self, work: impl FnOnce(&mut EventLoop) + Send + 'static) {
-        let _stopped = self.control.send(Box::new(work)).await;
-    }
-
-    /// Asks the event loop. Returns the default once it has stopped.
-    async fn request<T: Default + Send + 'static>(
-        &self,
-        request: impl FnOnce(&mut EventLoop) -> T + Send + 'static,
-    ) -> T {
-        let (sender, response) = oneshot::channel();
-        self.submit(move |driver| drop(sender.send(request(driver))))
-            .await;
-        response.await.unwrap_or_default()
-    }
-
     /// Waits until the event loop has received every acknowledged write. The writer thread
     /// acknowledges a write, then passes it to the loop, and only then takes the next one. So an
     /// empty write is answered after all earlier ones were passed on.
@@ -578,40 +337,6 @@ impl Driver {
         if let Err(error) = write.await {
             tracing::debug!(%error, "the store accepts no more writes");
         }
-    }
-
-    /// Opens a connection for calls to the node that listens at `address`.
-    pub async fn dial_for_calls(
-        &self,
-        address: &str,
-        endpoint: EndpointId,
-    ) -> Result<(PeerInfo, CallLink), String> {
-        let handshake = call_links::dial(&self.shared, address, endpoint).await?;
-        let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
-        let shared = Arc::clone(&self.shared);
-        let identity = handshake.identity;
-        let sender = handshake.link.sender.clone();
-        let guarding = async move {
-            let link = call_links::ended(&shared, &sender);
-            guard(&shared, identity, &sender, link).await;
-        };
-        self.shared.tasks.spawn(guarding);
-        let (theirs, link) = handshake.into_link(endpoint);
-        Ok((theirs, link.into()))
-    }
-
-    /// Returns the incarnation that listens at `address`; `None` if it is this node itself.
-    pub async fn identify(&self, address: &str) -> Result<Option<ReplicaId>, String> {
-        let handshake = call_links::dial(&self.shared, address, EndpointId::Replicas).await?;
-        Ok(handshake.map(|handshake| {
-            handshake.link.sender.finish();
-            handshake.theirs.replica
-        }))
-    }
-
-    /// Returns the addresses at which to call the node with this store and peer address, in order.
-    pub(crate) fn call_addresses(&self, store: Uuid, peer: &str) -> Vec<String> {
-        call_links::addresses(&self.shared, store, peer)
     }
 
     /// Serves a connection that came through the HTTP port, within the limits of the peer port.

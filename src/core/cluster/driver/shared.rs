@@ -4,7 +4,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
-    time::Instant,
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -12,21 +11,16 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_store::{Snapshot, Store, StoreError, run_blocking};
-use grapevine_sync::{
-    HubFitness, Message, PeerInfo,
-    engine::{Clocks, EvictionId, Now},
-};
-use grapevine_util::{
-    clock::{AdjustableClock, WallClock as _},
-    warnings::Warnings,
-};
+use grapevine_sync::{HubFitness, Message, PeerInfo, engine::EvictionId};
+use grapevine_util::{clock::WallClock as _, warnings::Warnings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
 use super::{
     DriverConfig, DriverTotals, LocalPeer,
-    connect::{accept::LeafLinks, handshake_limit::Handshakes, refusals::Refusals},
+    clock::ClockMonitor,
+    connect::{credentials::Credentials, handshake_limit::Handshakes, refusals::Refusals},
     guards::Guards,
     links::accounts::TrafficStats,
     topology::overlay::Selection,
@@ -118,22 +112,18 @@ pub(super) struct Shared {
     /// Our introduction, with the present addresses.
     pub(super) local: ArcSwap<LocalPeer>,
     pub(super) store: Store,
-    pub(super) clock: Arc<AdjustableClock>,
-    pub(super) started: Instant,
+    pub(super) clock: Arc<ClockMonitor>,
     pub(super) accounts: TrafficStats,
     /// The traffic is counted in `accounts`.
     pub(super) counters: Mutex<DriverTotals>,
     pub(super) warnings: Warnings,
-    pub(super) clocks: Mutex<Clocks>,
     pub(super) refusals: Refusals,
     /// One permit for each accepted connection that has passed the handshake.
     pub(super) link_permits: Arc<Semaphore>,
     pub(super) handshakes: Arc<Handshakes>,
     pub(super) join_permits: Semaphore,
-    pub(super) leaf_links: LeafLinks,
     pub(super) registry: Registry,
-    /// The number of changes to the partition of the registry, and the fingerprints of the secrets.
-    pub(super) credentials: watch::Sender<(u64, Vec<String>)>,
+    pub(super) credentials: Credentials,
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
     pub(super) gossip_sender: mpsc::Sender<(SocketAddr, Bytes)>,
     /// Accepted connections for calls, for each channel.
@@ -143,7 +133,7 @@ pub(super) struct Shared {
     /// The condition of this node apart from its disk.
     pub(super) phase: watch::Sender<Condition>,
     /// The conditions of this node and of the peers that are up, by the ids of their stores.
-    pub(super) conditions: ArcSwap<BTreeMap<Uuid, Condition>>,
+    pub(super) conditions: Arc<ArcSwap<BTreeMap<Uuid, Condition>>>,
     pub(super) inbound: mpsc::Sender<Inbound>,
     /// The memory for received messages of all links that are not stored yet.
     pub(super) memory: Arc<Semaphore>,
@@ -151,14 +141,14 @@ pub(super) struct Shared {
     /// The evictions of this store after which it has rejoined every partition.
     pub(super) returned: watch::Sender<BTreeSet<EvictionId>>,
     /// Which deletions by users can be garbage-collected.
-    pub(super) horizon: ArcSwap<Horizon>,
+    pub(super) horizon: Arc<ArcSwap<Horizon>>,
     /// For each partition, the writes that were causally stable at its last garbage collection.
     pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
     pub(super) partials: PartialPages,
     /// The event loop sets this when it stops.
     pub(super) last_report_serial: AtomicU64,
     /// The number of the newest poll, and the callers that wait for a poll.
-    pub(super) last_poll: AtomicU64,
+    pub(super) last_poll: Arc<AtomicU64>,
     pub(super) polls: Guards,
     /// The running imports of bundles.
     pub(super) imports: Guards,
@@ -179,7 +169,7 @@ pub(super) struct Shared {
     /// Those of the addresses that are dialled; `None` for all.
     pub(super) selection: watch::Sender<Option<Arc<Selection>>>,
     /// The reachable hubs with their stores, if the cluster is too large for a full mesh.
-    pub(super) overlay_hubs: ArcSwap<BTreeMap<ReplicaId, Uuid>>,
+    pub(super) overlay_hubs: Arc<ArcSwap<BTreeMap<ReplicaId, Uuid>>>,
     pub(super) connector: Box<dyn Connector>,
     /// Increases with every change in the state of peers.
     pub(super) changes: watch::Sender<u64>,
@@ -201,7 +191,7 @@ impl Shared {
             is_leaf: local.is_leaf,
             is_time_source: self.is_time_source(),
             ephemeral: local.ephemeral,
-            unix_ms: self.clock.unix_ms(),
+            unix_ms: self.clock.wall.unix_ms(),
             clock: self.store.snapshot().state().clock(),
         })
     }
@@ -211,28 +201,7 @@ impl Shared {
         let reaches_most_hubs = self.store.snapshot().state().has_met_cluster()
             && *lock(&self.network_fitness) == HubFitness::Fit;
         self.store.confirmed_clock().is_self_confirming()
-            || (reaches_most_hubs && self.clocks().is_confirmed(self.now()))
-    }
-
-    /// Returns why this hub must accept no writes. The clients of a leaf have no other node, so a
-    /// leaf always accepts them.
-    pub(super) fn clock_fault(&self) -> Option<String> {
-        self.clocks()
-            .fault(self.now())
-            .filter(|_| !self.config.local.is_leaf)
-    }
-
-    /// Returns a warning if this leaf does not go by the clock of its machine.
-    pub(super) fn clock_warning(&self) -> Option<String> {
-        let offset_ms = self.clock.offset_ms();
-        let side = if offset_ms > 0 { "behind" } else { "ahead" };
-        (offset_ms.unsigned_abs() > self.config.max_clock_skew_ms / 2).then(|| {
-            format!(
-                "the clock of this machine is {} s {side}, so this leaf uses the time of its hub; \
-             correct the clock with NTP",
-                offset_ms.unsigned_abs() / 1_000
-            )
-        })
+            || (reaches_most_hubs && self.clock.samples().is_confirmed(self.clock.now()))
     }
 
     /// Returns the fitness of this hub for leaves.
@@ -250,23 +219,6 @@ impl Shared {
     pub(super) fn open_uplink(&self) -> Option<Arc<Uplink>> {
         let is_up = !self.up.borrow().is_empty();
         self.uplink.load_full().filter(|_| is_up)
-    }
-
-    pub(super) fn clocks(&self) -> MutexGuard<'_, Clocks> {
-        lock(&self.clocks)
-    }
-
-    /// Sets confirmed time to the wall clock if another hub agrees with it. For the only hub, any
-    /// member will do.
-    pub(super) fn confirm_time(&self) {
-        let now = self.now();
-        let clock = self.store.confirmed_clock();
-        let samples = self.clocks();
-        if samples.is_confirmed(now)
-            || (clock.is_self_confirming() && samples.agrees_with_non_voter(now))
-        {
-            clock.confirm(now.unix_ms);
-        }
     }
 
     pub(super) fn counters(&self) -> MutexGuard<'_, DriverTotals> {
@@ -287,14 +239,6 @@ impl Shared {
     pub(super) fn warn(&self, warning: &str) {
         if self.warnings.is_due(warning) {
             tracing::warn!("{warning}");
-        }
-    }
-
-    pub(super) fn now(&self) -> Now {
-        let elapsed = self.started.elapsed().as_millis();
-        Now {
-            monotonic_ms: u64::try_from(elapsed).unwrap_or(u64::MAX),
-            unix_ms: self.clock.unix_ms(),
         }
     }
 }

@@ -10,7 +10,7 @@ use grapevine_model::{
 use grapevine_store::{Snapshot, Store};
 use grapevine_sync::engine::View;
 
-use super::shared::Shared;
+use super::{guards::Guards, shared::Shared};
 
 /// The view of the local store that the engine gets.
 pub(super) struct StoreView<'a> {
@@ -22,12 +22,16 @@ pub(super) struct StoreView<'a> {
 
 impl<'a> StoreView<'a> {
     pub(super) fn new(shared: &'a Shared) -> Self {
+        Self::from_store(&shared.store, &shared.imports)
+    }
+
+    pub(super) fn from_store(store: &'a Store, imports: &Guards) -> Self {
         Self {
-            store: &shared.store,
+            store,
             // An import that ends before the snapshot is in it.
-            is_importing: shared.imports.any(),
-            snapshot: shared.store.snapshot(),
-            replica: shared.store.replica(),
+            is_importing: imports.any(),
+            snapshot: store.snapshot(),
+            replica: store.replica(),
         }
     }
 }

@@ -11,7 +11,7 @@ use grapevine_sync::{
     engine::{Activity, Engine, Event},
 };
 
-use super::{PeerReport, connect::credentials, event_loop::EventLoop, shared::OpenLink};
+use super::{PeerReport, event_loop::EventLoop, shared::OpenLink};
 
 /// The time between two checks for members whose sync has stalled. Clock samples are refreshed
 /// then.
@@ -26,7 +26,7 @@ impl EventLoop {
             // This node has introduced itself with an earlier incarnation on these links.
             self.peers.break_off(|link| link.ours != replica);
         }
-        credentials::watch_secrets(&self.shared);
+        self.shared.credentials.watch_secrets();
         self.watch_clock();
         self.update_condition();
         self.update_fitness();
@@ -51,7 +51,10 @@ impl EventLoop {
             self.stalls_checked = Instant::now();
             self.warn_of_stalls();
             let connected = self.peers.infos().map(|(info, _)| info);
-            self.shared.clocks().refresh(connected, self.shared.now());
+            self.shared
+                .clock
+                .samples()
+                .refresh(connected, self.shared.clock.now());
         }
     }
 
@@ -121,7 +124,7 @@ impl EventLoop {
     /// Measures the clocks of peers again if ours was changed after the links came up.
     fn watch_clock(&mut self) {
         self.shared.store.watch_clock();
-        let now = self.shared.now();
+        let now = self.shared.clock.now();
         let tolerated_ms = (self.shared.config.max_clock_skew_ms / 6).max(LEAST_MOVE_MS);
         let base_ms = now.base_ms();
         let has_moved = |link: &OpenLink| link.base_ms.abs_diff(base_ms) > tolerated_ms;
@@ -129,10 +132,10 @@ impl EventLoop {
             self.shared.warn(
                 "the clock of this node was changed; peers will be asked for their time again",
             );
-            self.shared.clocks().moved(now);
+            self.shared.clock.samples().moved(now);
         }
-        self.shared.confirm_time();
-        let fault = self.shared.clock_fault();
+        self.shared.clock.confirm_time();
+        let fault = self.shared.clock.fault();
         if fault.is_some() != self.clock_is_off {
             self.clock_is_off = fault.is_some();
             match fault {

@@ -25,7 +25,7 @@ use super::{
     sealed_datagram::SealError,
     sealer::{Incoming, Outgoing, Sealer},
 };
-use crate::{driver::Driver, mutex::lock, transport::NetworkSwitch};
+use crate::{driver::TcpFallback, mutex::lock, transport::NetworkSwitch};
 
 /// The pause after a failed receive, so that a lasting error does not use all of a CPU.
 const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(10);
@@ -46,7 +46,7 @@ pub(crate) struct SocketState {
     pub(crate) counters: Arc<Mutex<GossipTotals>>,
     pub(crate) sealer: Mutex<Sealer>,
     /// Carries the messages that are too large for a datagram.
-    pub(crate) tcp_fallback: Option<Driver>,
+    pub(crate) tcp_fallback: Option<TcpFallback>,
     /// No message is sent to these addresses.
     pub(crate) excluded: watch::Receiver<BTreeSet<SocketAddr>>,
     /// The number of other nodes that gossip.
@@ -136,15 +136,15 @@ impl SocketState {
     /// Returns the next message from the TCP fallback. Without a fallback, it waits for ever.
     async fn receive_over_tcp(&self) -> (SocketAddr, Bytes) {
         match &self.tcp_fallback {
-            Some(driver) => driver.receive_gossip().await,
+            Some(fallback) => fallback.receive().await,
             None => std::future::pending().await,
         }
     }
 
     fn send_gossip(&self, to: SocketAddr, message: Vec<u8>) {
         let bytes = message.len();
-        if let Some(driver) = &self.tcp_fallback
-            && driver.send_gossip(to, message.into())
+        if let Some(fallback) = &self.tcp_fallback
+            && fallback.send(to, message.into())
         {
             lock(&self.counters).sent_over_tcp += 1;
             return;

@@ -2,10 +2,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
-use grapevine_cluster::{
-    calls::{Call, Handler},
-    driver::Driver,
-};
+use grapevine_cluster::calls::{Call, Handler};
 use grapevine_data::{Caller, ServiceError};
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_store::{RequiredWrites, Snapshot};
@@ -78,7 +75,7 @@ pub fn writes_to_confirm(
     snapshot: &Snapshot,
     partitions: PartitionSet,
 ) -> RequiredWrites {
-    let stable = local.cluster.driver().map(Driver::stable);
+    let stable = local.cluster.driver().map(|driver| driver.gc.stable());
     let stable = stable.as_ref().map(|stable| stable.borrow());
     let vectors = partitions.iter().map(|id| {
         let vector = &snapshot.state().partition(id).vector;

@@ -62,12 +62,12 @@ impl ReplicaCopies for LocalReplicas {
 
     fn live_copies(&self, _: PartitionSet) -> Option<usize> {
         let driver = self.local.cluster.driver()?;
-        let conditions = driver.conditions();
+        let conditions = driver.peers.conditions();
         if self.local.is_leaf() {
             // Only the hub of a leaf knows the other hubs.
             return (conditions.len() == 1).then_some(1);
         }
-        let relayed: BTreeSet<Uuid> = driver.overlay_hubs().values().copied().collect();
+        let relayed: BTreeSet<Uuid> = driver.topology.overlay_hubs().values().copied().collect();
         let is_live = |store: &&Uuid| match conditions.get(*store) {
             Some(condition) => condition.can_commit(),
             None => relayed.contains(*store),

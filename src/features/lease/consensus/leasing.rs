@@ -89,7 +89,7 @@ impl Leasing {
     pub fn start(options: LeaseOptions) -> BoxFuture<'static, Result<Self, LeaseFileError>> {
         Box::pin(async move {
             let context = VoterContext {
-                peers: CallClient::new(options.driver.clone(), EndpointId::Leases),
+                peers: CallClient::new(options.driver.calls.clone(), EndpointId::Leases),
                 clock: options.clock,
                 totals: Arc::default(),
             };
@@ -114,7 +114,7 @@ impl Leasing {
                 tasks: TaskTracker::new(),
             }));
             let Inner { driver, tasks, .. } = &*leasing.0;
-            if let Some(incoming) = driver.call_links(EndpointId::Leases) {
+            if let Some(incoming) = driver.calls.take_incoming(EndpointId::Leases) {
                 let mut endpoint = Endpoint::default();
                 endpoint.register::<LeaseCall>(Arc::new(leasing.clone()));
                 let stopping = leasing.0.stopping.clone();

@@ -70,7 +70,7 @@ impl Leasing {
         }
         let mut notified: BTreeMap<ReplicaId, Ensembles> = BTreeMap::new();
         let mut record = self.0.participant.changes();
-        let mut peers = self.0.driver.up_changes();
+        let mut peers = self.0.driver.peers.up_changes();
         let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
             let ensembles = self.0.participant.ensembles();

@@ -150,7 +150,7 @@ impl Evictor {
         if self.absence.silences().is_empty() {
             self.contacts.clear();
         } else if Instant::now() >= self.next_contact_read {
-            self.contacts = self.node.driver.last_contacts().await;
+            self.contacts = self.node.driver.peers.last_contacts().await;
             self.next_contact_read =
                 Instant::now() + self.grace_period() / CONTACT_READS_PER_GRACE_PERIOD;
         }
@@ -228,7 +228,7 @@ impl Evictor {
     /// beyond [`MAX_EVICTIONS`].
     async fn clear_evictions(&self, members: RoundMembers<'_>) -> Result<(), MemberListError> {
         let evictions = &members.known.evictions;
-        let returned = self.node.driver.returned();
+        let returned = self.node.driver.gc.returned();
         for eviction in evictions {
             if eviction.store == members.ourselves.store_id && returned.contains(&eviction.id()) {
                 let by = eviction.by;

@@ -127,7 +127,7 @@ impl IdHandover {
 
     /// Begins to keep the ids of other nodes.
     pub(crate) fn serve(&mut self, driver: &Driver) {
-        if let Some(links) = driver.call_links(EndpointId::ReplicaIds) {
+        if let Some(links) = driver.calls.take_incoming(EndpointId::ReplicaIds) {
             self.server.spawn(Arc::clone(&self.keeper).serve(links));
         }
     }

@@ -35,7 +35,9 @@ impl Applicant {
                 tracing::warn!(name = self.request.name, "{warning}");
             }
             shared.counters().join_refusals += 1;
-            shared.refusals.record(None, address, reason, shared.now());
+            shared
+                .refusals
+                .record(None, address, reason, shared.clock.now());
         } else {
             // A leaf that is invited again tries its old key first.
             shared.refusals.forget_stranger(address);
@@ -50,9 +52,9 @@ async fn decide(shared: &Shared, key: PublicKey, request: &JoinRequest) -> JoinR
         let reason = "too many nodes join at once";
         return Err(JoinRefusal::Unavailable(reason.to_owned()));
     };
-    let now = shared.now();
+    let now = shared.clock.now();
     // With a wrong clock, this hub would misjudge the expiry.
-    if shared.clocks().fault(now).is_some() {
+    if shared.clock.samples().fault(now).is_some() {
         return Err(JoinRefusal::Unavailable("its clock is wrong".to_owned()));
     }
     shared.registry.join(key, request, now.unix_ms).await

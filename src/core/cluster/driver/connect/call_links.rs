@@ -109,7 +109,8 @@ pub(crate) fn share(shared: &Shared, open: &mut OpenLink, theirs: &PeerInfo) {
 }
 
 fn with_caller(shared: &Shared, mut link: CallLink, caller: &PeerInfo) -> CallLink {
-    link.leaf = allow_list::applies_to(shared, caller).then(|| Arc::new(caller.clone()));
+    let is_restricted = allow_list::applies_to(&shared.config.keyring, caller);
+    link.leaf = is_restricted.then(|| Arc::new(caller.clone()));
     link
 }
 

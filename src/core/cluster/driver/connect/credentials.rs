@@ -7,13 +7,14 @@ use std::{future::pending, mem::replace, pin::pin};
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{PartitionId, ScopePrefixes};
-use grapevine_secret::{PublicKey, RotationState};
-use grapevine_store::StoreError;
+use grapevine_secret::{Keyring, PublicKey, RotationState};
+use grapevine_store::{Store, StoreError};
 use grapevine_sync::PeerInfo;
+use tokio::sync::watch;
 
+use super::leaf_links::LeafLinks;
 use crate::{
-    driver::shared::Shared,
-    registry::KeyState,
+    registry::{KeyState, Registry},
     transport::{LinkSender, PeerIdentity},
 };
 
@@ -41,137 +42,158 @@ pub(crate) enum CredentialError {
     Store(#[from] StoreError),
 }
 
-/// Returns the name of the leaf that may connect with `key`.
-pub(crate) fn leaf_name(shared: &Shared, key: &PublicKey) -> Result<String, CredentialError> {
-    match shared.registry.key_state(key)? {
-        KeyState::Leaf(name) => Ok(name),
-        KeyState::Revoked(name) => Err(CredentialError::LockedOut(name)),
-        KeyState::Unknown => Err(CredentialError::UnknownKey),
-    }
+/// Decides which secrets and keys may have a link to this node.
+pub(crate) struct Credentials {
+    store: Store,
+    keyring: Keyring,
+    registry: Registry,
+    leaf_links: LeafLinks,
+    /// The number of changes to the partition of the registry, and the fingerprints of the secrets.
+    changes: watch::Sender<(u64, Vec<String>)>,
 }
 
-/// Checks that the introduction of a peer agrees with its identity. During the handover of a
-/// replica id, a node has no ids.
-pub(crate) fn check_introduction(
-    shared: &Shared,
-    identity: PeerIdentity,
-    theirs: &PeerInfo,
-    is_handover: bool,
-) -> Result<(), CredentialError> {
-    match identity {
-        PeerIdentity::Secret(_) | PeerIdentity::Hub if theirs.is_leaf => {
-            Err(CredentialError::LeafWithSecret)
+impl Credentials {
+    pub(crate) fn new(store: Store, keyring: Keyring) -> Self {
+        Self {
+            registry: Registry::new(store.clone(), keyring.clone()),
+            store,
+            keyring,
+            leaf_links: LeafLinks::default(),
+            changes: watch::Sender::default(),
         }
-        PeerIdentity::Anonymous | PeerIdentity::Secret(_) | PeerIdentity::Hub => Ok(()),
-        PeerIdentity::Leaf(key) => {
-            let name = leaf_name(shared, &key)?;
-            let snapshot = shared.store.snapshot();
-            let has_own_ids = snapshot
-                .state()
-                .is_leaf(&name, theirs.store, theirs.replica);
-            let has_no_ids = is_handover
-                && theirs.store.is_nil()
-                && theirs.replica == ReplicaId::from_bytes([0; 16]);
-            if theirs.is_leaf && theirs.name == name && (has_own_ids || has_no_ids) {
-                Ok(())
-            } else {
-                Err(CredentialError::Impersonation(name))
+    }
+
+    /// Returns the name of the leaf that may connect with `key`.
+    pub(crate) fn leaf_name(&self, key: &PublicKey) -> Result<String, CredentialError> {
+        match self.registry.key_state(key)? {
+            KeyState::Leaf(name) => Ok(name),
+            KeyState::Revoked(name) => Err(CredentialError::LockedOut(name)),
+            KeyState::Unknown => Err(CredentialError::UnknownKey),
+        }
+    }
+
+    /// Checks that the introduction of a peer agrees with its identity. During the handover of a
+    /// replica id, a node has no ids.
+    pub(crate) fn check_introduction(
+        &self,
+        identity: PeerIdentity,
+        theirs: &PeerInfo,
+        is_handover: bool,
+    ) -> Result<(), CredentialError> {
+        match identity {
+            PeerIdentity::Secret(_) | PeerIdentity::Hub if theirs.is_leaf => {
+                Err(CredentialError::LeafWithSecret)
+            }
+            PeerIdentity::Anonymous | PeerIdentity::Secret(_) | PeerIdentity::Hub => Ok(()),
+            PeerIdentity::Leaf(key) => {
+                let name = self.leaf_name(&key)?;
+                let snapshot = self.store.snapshot();
+                let has_own_ids = snapshot
+                    .state()
+                    .is_leaf(&name, theirs.store, theirs.replica);
+                let has_no_ids = is_handover
+                    && theirs.store.is_nil()
+                    && theirs.replica == ReplicaId::from_bytes([0; 16]);
+                if theirs.is_leaf && theirs.name == name && (has_own_ids || has_no_ids) {
+                    Ok(())
+                } else {
+                    Err(CredentialError::Impersonation(name))
+                }
+            }
+            PeerIdentity::Applicant(_) => Err(CredentialError::UnknownKey),
+        }
+    }
+
+    /// Checks that this hub knows the write prefixes that were `added` to the scope of a leaf.
+    pub(crate) fn check_scope(
+        &self,
+        theirs: &PeerInfo,
+        added: &[String],
+    ) -> Result<(), CredentialError> {
+        let snapshot = self.store.snapshot();
+        let Some(scope) = snapshot.state().scope(&theirs.name) else {
+            return Ok(());
+        };
+        let missing: Vec<_> = scope.missing(added).cloned().collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        // The text goes to the log, and the leaf may be stolen.
+        Err(match ScopePrefixes::new(Vec::new(), missing) {
+            Ok(missing) => CredentialError::MissingPrefix(theirs.name.clone(), missing.to_flags()),
+            Err(_) => CredentialError::Impersonation(theirs.name.clone()),
+        })
+    }
+
+    /// Returns true if a link with this identity may stay open.
+    pub(crate) fn is_accepted(&self, identity: PeerIdentity) -> bool {
+        match identity {
+            PeerIdentity::Anonymous => self.keyring.accepts(None),
+            PeerIdentity::Secret(secret) => self.keyring.accepts(Some(secret)),
+            PeerIdentity::Hub => true,
+            PeerIdentity::Leaf(key) => self.leaf_name(&key).is_ok(),
+            PeerIdentity::Applicant(_) => false,
+        }
+    }
+
+    /// Runs `link` to its end. Aborts its `sender` when `identity` is no longer accepted, or has
+    /// opened too many newer links.
+    pub(crate) async fn guard(
+        &self,
+        identity: PeerIdentity,
+        sender: &LinkSender,
+        link: impl Future<Output = ()>,
+    ) {
+        let displaced = async {
+            let PeerIdentity::Leaf(key) = identity else {
+                return pending().await;
+            };
+            self.leaf_links.displaced(key).await;
+        };
+        let mut link = pin!(link);
+        tokio::select! {
+            biased;
+            () = self.revoked(identity) => {}
+            () = displaced => {}
+            () = &mut link => return,
+        }
+        sender.abort();
+        link.await;
+    }
+
+    async fn revoked(&self, mut identity: PeerIdentity) {
+        let mut changes = self.changes.subscribe();
+        while self.is_accepted(identity) {
+            // A rotation has sent the new secret to every hub that has the old one. Closing their
+            // links would protect nothing, and requests to other replicas would fail for a moment.
+            if let Some(RotationState::SendsNew(rotation)) = self.keyring.rotation_state()
+                && identity == PeerIdentity::Secret(rotation.old)
+            {
+                identity = PeerIdentity::Secret(rotation.new);
+            }
+            if changes.changed().await.is_err() {
+                return;
             }
         }
-        PeerIdentity::Applicant(_) => Err(CredentialError::UnknownKey),
     }
-}
 
-/// Checks that this hub knows the write prefixes that were `added` to the scope of a leaf.
-pub(crate) fn check_scope(
-    shared: &Shared,
-    theirs: &PeerInfo,
-    added: &[String],
-) -> Result<(), CredentialError> {
-    let snapshot = shared.store.snapshot();
-    let Some(scope) = snapshot.state().scope(&theirs.name) else {
-        return Ok(());
-    };
-    let missing: Vec<_> = scope.missing(added).cloned().collect();
-    if missing.is_empty() {
-        return Ok(());
+    /// Lets all links check their identity again if the registry has changed. The event loop calls
+    /// this after each event, so that a leaf cannot respond to its lock-out by entering the member
+    /// list.
+    pub(crate) fn watch_registry(&self) {
+        let snapshot = self.store.snapshot();
+        let change_count = snapshot
+            .state()
+            .partition(PartitionId::tokens())
+            .change_count;
+        self.changes
+            .send_if_modified(|(last, _)| replace(last, change_count) != change_count);
     }
-    // The text goes to the log, and the leaf may be stolen.
-    Err(match ScopePrefixes::new(Vec::new(), missing) {
-        Ok(missing) => CredentialError::MissingPrefix(theirs.name.clone(), missing.to_flags()),
-        Err(_) => CredentialError::Impersonation(theirs.name.clone()),
-    })
-}
 
-/// Returns true if a link with this identity may stay open.
-pub(crate) fn is_accepted(shared: &Shared, identity: PeerIdentity) -> bool {
-    match identity {
-        PeerIdentity::Anonymous => shared.config.keyring.accepts(None),
-        PeerIdentity::Secret(secret) => shared.config.keyring.accepts(Some(secret)),
-        PeerIdentity::Hub => true,
-        PeerIdentity::Leaf(key) => leaf_name(shared, &key).is_ok(),
-        PeerIdentity::Applicant(_) => false,
+    /// Does the same if the secrets have changed.
+    pub(crate) fn watch_secrets(&self) {
+        let secrets = self.keyring.fingerprints();
+        self.changes
+            .send_if_modified(|(_, last)| replace(last, secrets) != *last);
     }
-}
-
-/// Runs `link` to its end. Aborts its `sender` when `identity` is no longer accepted, or has opened
-/// too many newer links.
-pub(crate) async fn guard(
-    shared: &Shared,
-    identity: PeerIdentity,
-    sender: &LinkSender,
-    link: impl Future<Output = ()>,
-) {
-    let displaced = async {
-        let PeerIdentity::Leaf(key) = identity else {
-            return pending().await;
-        };
-        shared.leaf_links.displaced(key).await;
-    };
-    let mut link = pin!(link);
-    tokio::select! {
-        biased;
-        () = revoked(shared, identity) => {}
-        () = displaced => {}
-        () = &mut link => return,
-    }
-    sender.abort();
-    link.await;
-}
-
-async fn revoked(shared: &Shared, mut identity: PeerIdentity) {
-    let mut changes = shared.credentials.subscribe();
-    while is_accepted(shared, identity) {
-        // A rotation has sent the new secret to every hub that has the old one. Closing their links
-        // would protect nothing, and requests to other replicas would fail for a moment.
-        if let Some(RotationState::SendsNew(rotation)) = shared.config.keyring.rotation_state()
-            && identity == PeerIdentity::Secret(rotation.old)
-        {
-            identity = PeerIdentity::Secret(rotation.new);
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Lets all links check their identity again if the registry has changed. The event loop calls this
-/// after each event, so that a leaf cannot respond to its lock-out by entering the member list.
-pub(crate) fn watch_registry(shared: &Shared) {
-    let snapshot = shared.store.snapshot();
-    let change_count = snapshot
-        .state()
-        .partition(PartitionId::tokens())
-        .change_count;
-    shared
-        .credentials
-        .send_if_modified(|(last, _)| replace(last, change_count) != change_count);
-}
-
-/// Does the same if the secrets have changed.
-pub(crate) fn watch_secrets(shared: &Shared) {
-    let secrets = shared.config.keyring.fingerprints();
-    shared
-        .credentials
-        .send_if_modified(|(_, last)| replace(last, secrets) != *last);
 }

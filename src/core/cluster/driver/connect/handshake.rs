@@ -17,11 +17,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    applicant::Applicant,
-    credentials::{self, CredentialError},
-    refusals::host,
-};
+use super::{applicant::Applicant, credentials::CredentialError, refusals::host};
 use crate::{
     driver::shared::Shared,
     join::read_request,
@@ -121,7 +117,7 @@ pub(crate) fn establish(
             }));
         }
         if let PeerIdentity::Leaf(key) = admitted.identity
-            && let Err(error) = credentials::leaf_name(shared, &key)
+            && let Err(error) = shared.credentials.leaf_name(&key)
         {
             refuse_key(shared, admitted.connection, &error).await;
             return Err(HandshakeError::Credential(error));
@@ -165,15 +161,17 @@ async fn introduce(
         _ => return Err(HandshakeError::NoHello),
     };
     let is_handover = purpose == Purpose::Calls(EndpointId::ReplicaIds);
-    let checked = credentials::check_introduction(shared, identity, &theirs, is_handover);
-    if let Err(error) = checked.and_then(|()| credentials::check_scope(shared, &theirs, &added)) {
+    let checked = shared
+        .credentials
+        .check_introduction(identity, &theirs, is_handover);
+    if let Err(error) = checked.and_then(|()| shared.credentials.check_scope(&theirs, &added)) {
         send_refusal(&link, &error);
         link.receiver.trust();
         let _already_refused = linger(&mut link.receiver).await;
         return Err(HandshakeError::Credential(error));
     }
     compare_clocks(shared, &mut theirs, identity, began);
-    let now = shared.now();
+    let now = shared.clock.now();
     let ours = PeerInfo {
         unix_ms: now.unix_ms,
         ..local_hello
@@ -224,13 +222,13 @@ async fn introduce(
 fn compare_clocks(shared: &Shared, theirs: &mut PeerInfo, identity: PeerIdentity, began: Instant) {
     // The peer read its clock at some moment of the handshake. As far as a slow link explains that
     // its time looks old, its clock is not behind.
-    let now_ms = shared.now().unix_ms;
+    let now_ms = shared.clock.now().unix_ms;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     theirs.unix_ms += now_ms.saturating_sub(theirs.unix_ms).min(took_ms);
     let is_far_off = theirs.unix_ms.abs_diff(now_ms) > shared.config.max_clock_skew_ms / 2;
     if identity == PeerIdentity::Hub && theirs.is_time_source && is_far_off {
-        shared.clock.set(theirs.unix_ms);
-        if let Some(warning) = shared.clock_warning() {
+        shared.clock.wall.set(theirs.unix_ms);
+        if let Some(warning) = shared.clock.warning() {
             tracing::warn!("{warning}");
         }
     }
@@ -284,8 +282,11 @@ fn check(
         }
         (Purpose::Calls(_), checked) => checked,
         (Purpose::Data, checked) => {
-            shared.clocks().heard(theirs, checked.as_ref().err(), now);
-            shared.confirm_time();
+            shared
+                .clock
+                .samples()
+                .heard(theirs, checked.as_ref().err(), now);
+            shared.clock.confirm_time();
             checked?;
             if theirs.is_leaf && shared.store.snapshot().state().layout().is_some() {
                 return Err(Refusal::LeafWithLayout);
@@ -310,9 +311,12 @@ fn record_refusal(shared: &Shared, theirs: &PeerInfo, address: &str, refusal: &R
         Refusal::LeafWithLayout => "leaf",
         Refusal::TooManyLinks(_) => "links",
     };
-    shared
-        .refusals
-        .record(Some(theirs), address, refusal.to_string(), shared.now());
+    shared.refusals.record(
+        Some(theirs),
+        address,
+        refusal.to_string(),
+        shared.clock.now(),
+    );
     let PeerInfo { name, peer, .. } = theirs;
     if shared
         .warnings

@@ -6,30 +6,39 @@
 use std::io;
 
 use grapevine_model::LeafId;
+use grapevine_secret::Keyring;
+use grapevine_store::Store;
 use grapevine_sync::{
     Message, PeerInfo, Report, ReportKind,
     engine::{MAX_CLOCK_AHEAD_MS, MAX_LEAF_CLOCK_AHEAD_MS},
 };
 
-use crate::driver::shared::Shared;
+use crate::driver::clock::ClockMonitor;
 
 /// Returns true if `peer` is a leaf in a cluster with a secret. Without one, anybody can be a hub.
-pub(crate) fn applies_to(shared: &Shared, peer: &PeerInfo) -> bool {
-    peer.is_leaf && !shared.config.keyring.hub_keys().is_empty()
+pub(crate) fn applies_to(keyring: &Keyring, peer: &PeerInfo) -> bool {
+    peer.is_leaf && !keyring.hub_keys().is_empty()
 }
 
 /// Removes the reports of other nodes from `message`. Fails if no correct leaf sends the message.
-pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) -> io::Result<()> {
+pub(crate) fn filter(
+    store: &Store,
+    our_clock: &ClockMonitor,
+    leaf: &PeerInfo,
+    message: &mut Message,
+) -> io::Result<()> {
     let violation = |reason| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     match message {
-        Message::Reports(reports) => reports.retain(|report| is_allowed(shared, leaf, report)),
+        Message::Reports(reports) => {
+            reports.retain(|report| is_allowed(store, our_clock, leaf, report));
+        }
         Message::Push { clock, .. }
         | Message::Delta { clock, .. }
         | Message::State { clock, .. }
         | Message::Cells { clock, .. } => {
             // With a later clock, this hub could be refused by the other hubs.
-            let max_ms = shared.now().unix_ms + MAX_LEAF_CLOCK_AHEAD_MS;
-            if clock.unix_ms() > max_ms.max(shared.store.clock().unix_ms()) {
+            let max_ms = our_clock.now().unix_ms + MAX_LEAF_CLOCK_AHEAD_MS;
+            if clock.unix_ms() > max_ms.max(store.clock().unix_ms()) {
                 return violation("the clock of this leaf is too far ahead");
             }
         }
@@ -64,14 +73,14 @@ pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) ->
 }
 
 /// Other reports are no violation, because a correct leaf passes on those from a bundle.
-fn is_allowed(shared: &Shared, leaf: &PeerInfo, report: &Report) -> bool {
+fn is_allowed(store: &Store, our_clock: &ClockMonitor, leaf: &PeerInfo, report: &Report) -> bool {
     match report.kind {
         ReportKind::FromLeaf => report.origin == leaf.replica && report.store == leaf.store,
         // A hub that went back to a snapshot continues after the serial of a returned report. After
         // the greatest serial, all its reports would look old.
         ReportKind::ForLeaf => {
-            Some(report.origin) == shared.store.replica()
-                && report.serial <= shared.now().unix_ms + MAX_CLOCK_AHEAD_MS
+            Some(report.origin) == store.replica()
+                && report.serial <= our_clock.now().unix_ms + MAX_CLOCK_AHEAD_MS
         }
         ReportKind::Full | ReportKind::Exported => false,
     }

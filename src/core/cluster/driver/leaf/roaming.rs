@@ -6,13 +6,14 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
 use grapevine_util::network::{ELSEWHERE_V4, ELSEWHERE_V6, source_towards};
-use tokio::time::sleep;
+use tokio::{sync::watch::Receiver, time::sleep};
 
-use crate::driver::shared::Shared;
+use crate::driver::shared::Addresses;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
@@ -20,28 +21,25 @@ const CHECK_PERIOD: Duration = Duration::from_secs(1);
 const MAX_WATCHED_HUBS: usize = 4;
 
 /// Returns when this machine no longer reaches `address` from the IP address that it uses now.
-pub(super) async fn route_lost(shared: &Shared, address: &str) {
-    watch(shared, address, |before, now| {
+pub(super) async fn route_lost(known: &Receiver<Arc<Addresses>>, address: &str) {
+    watch(known, address, |before, now| {
         before.is_some() && before != now
     })
     .await;
 }
 
 /// Returns when this machine has a new route to `address`.
-pub(super) async fn route_found(shared: &Shared, address: &str) {
-    watch(shared, address, |before, now| {
-        now.is_some() && before != now
-    })
-    .await;
+pub(super) async fn route_found(known: &Receiver<Arc<Addresses>>, address: &str) {
+    watch(known, address, |before, now| now.is_some() && before != now).await;
 }
 
 async fn watch(
-    shared: &Shared,
+    known: &Receiver<Arc<Addresses>>,
     address: &str,
     is_event: impl Fn(Option<IpAddr>, Option<IpAddr>) -> bool,
 ) {
     let source = |target| source_towards(target).ok();
-    let targets = targets(shared, address).into_iter();
+    let targets = targets(known, address).into_iter();
     let mut routes: Vec<_> = targets.map(|target| (target, source(target))).collect();
     loop {
         sleep(CHECK_PERIOD).await;
@@ -55,12 +53,12 @@ async fn watch(
     }
 }
 
-fn targets(shared: &Shared, address: &str) -> Vec<SocketAddr> {
+fn targets(known: &Receiver<Arc<Addresses>>, address: &str) -> Vec<SocketAddr> {
     if let Ok(hub) = address.parse() {
         return vec![hub];
     }
     // A name or a URL leads to a hub in a local network, or to the internet.
-    let known = shared.addresses.borrow();
+    let known = known.borrow();
     let hubs = known.iter().filter_map(|hub| hub.parse().ok());
     hubs.take(MAX_WATCHED_HUBS)
         .chain([ELSEWHERE_V4, ELSEWHERE_V6])

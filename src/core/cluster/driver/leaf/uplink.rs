@@ -90,7 +90,7 @@ async fn connect(shared: &Shared, mut address: String, refused: usize) -> Sessio
                 end = &mut session => return moved_from.unwrap_or(end),
                 better = failback::run(shared, &mut backoff) => better,
                 fitter = failover::run(shared) => fitter,
-                () = roaming::route_lost(shared, &address) => {
+                () = roaming::route_lost(&shared.addresses, &address) => {
                     tracing::info!("the network of this leaf has changed, so it dials again");
                     // This ends the link, or else the attempt to connect.
                     if let Some(uplink) = shared.open_uplink() {
@@ -151,7 +151,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         tokio::select! {
             () = shared.stopping.cancelled() => {}
             () = paused => {}
-            () = roaming::route_found(&shared, address) => outage_began = Instant::now(),
+            () = roaming::route_found(&shared.addresses, address) => outage_began = Instant::now(),
             _ = redial.changed() => {
                 rotation = Rotation {
                     preferred: redial.borrow().clone().or(rotation.preferred),

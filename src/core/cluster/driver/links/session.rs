@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use crate::{
     driver::{
         connect::{
-            call_links, credentials,
+            call_links,
             handshake::{
                 Counterpart, Handshake, HandshakeError, Purpose, establish, linger, visible_address,
             },
@@ -101,7 +101,7 @@ pub(crate) fn run(
         let mut least = Duration::ZERO;
         if let Purpose::Calls(channel) = handshake.purpose {
             let link = Box::pin(call_links::hand_over(shared, handshake, channel));
-            credentials::guard(shared, identity, &sender, link).await;
+            shared.credentials.guard(identity, &sender, link).await;
         } else {
             if shared.store.snapshot().state().is_standalone()
                 && let Err(error) = found_cluster(&shared.store).await
@@ -110,9 +110,9 @@ pub(crate) fn run(
                 return SessionEnd::Refused;
             }
             let link = Box::pin(run_data_link(shared, handshake, role));
-            credentials::guard(shared, identity, &sender, link).await;
+            shared.credentials.guard(identity, &sender, link).await;
             // A link that a change of the secret has ended was good, however short: no backoff.
-            if !credentials::is_accepted(shared, identity) {
+            if !shared.credentials.is_accepted(identity) {
                 least = GOOD_AFTER;
             }
         }
@@ -232,7 +232,7 @@ fn log_closed(address: &str) {
 
 /// Counts and logs a connection that was refused before the peer introduced itself.
 pub(crate) fn refuse_stranger(shared: &Shared, address: &str, reason: &str) {
-    let now = shared.now();
+    let now = shared.clock.now();
     shared
         .refusals
         .record(None, address, reason.to_owned(), now);
@@ -254,7 +254,7 @@ fn record_refusal_by(shared: &Shared, theirs: &PeerInfo, remote: &str, reason: &
     }
     shared
         .refusals
-        .record(Some(theirs), remote, reason, shared.now());
+        .record(Some(theirs), remote, reason, shared.clock.now());
 }
 
 /// Returns true if the peer sent invalid data, and false if the connection failed.
@@ -278,7 +278,7 @@ async fn forward(
 ) -> Result<(), FrameError> {
     let memory = Arc::new(Semaphore::new(MAX_ROOM_BYTES));
     let mut is_accepted = false;
-    let is_restricted = allow_list::applies_to(shared, theirs);
+    let is_restricted = allow_list::applies_to(&shared.config.keyring, theirs);
     loop {
         let arrived = tokio::select! {
             () = shared.stopped.cancelled() => return linger(receiver).await,
@@ -288,7 +288,8 @@ async fn forward(
             return Ok(());
         };
         if is_restricted {
-            allow_list::filter(shared, theirs, &mut message).map_err(FrameError::Io)?;
+            allow_list::filter(&shared.store, &shared.clock, theirs, &mut message)
+                .map_err(FrameError::Io)?;
         }
         if let Message::Refused(reason) = &message {
             record_refusal_by(shared, theirs, visible_address(remote, role), reason);

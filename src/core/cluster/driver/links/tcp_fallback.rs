@@ -5,13 +5,17 @@
 //! [`MAX_FALLBACK_BYTES`]. Others are dropped, as datagrams can be. This module does not know their
 //! content.
 
-use std::net::SocketAddr;
+use std::{future::pending, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::Message;
+use tokio::sync::{Mutex, mpsc};
 
-use crate::{driver::event_loop::EventLoop, transport::Frame};
+use crate::{
+    driver::{control::ControlSender, event_loop::EventLoop},
+    transport::Frame,
+};
 
 /// Maximum number of bytes of a gossip message that is sent over a link: 1 MiB.
 pub const MAX_FALLBACK_BYTES: usize = 1024 * 1024;
@@ -19,9 +23,39 @@ pub const MAX_FALLBACK_BYTES: usize = 1024 * 1024;
 /// Maximum number of received gossip messages that wait to be read.
 pub(crate) const MAX_FALLBACK_WAITING: usize = 16;
 
+/// Lets gossip use the links of a driver.
+#[derive(Clone)]
+pub struct TcpFallback {
+    pub(in crate::driver) control: ControlSender,
+    pub(in crate::driver) received: Arc<Mutex<mpsc::Receiver<(SocketAddr, Bytes)>>>,
+}
+
+impl TcpFallback {
+    /// Sends a message over the link to the peer that listens at `to`. The message is dropped if
+    /// there is no link or the driver is busy. Returns false if it is too large for a link too.
+    pub(crate) fn send(&self, to: SocketAddr, message: Bytes) -> bool {
+        if message.len() > MAX_FALLBACK_BYTES {
+            return false;
+        }
+        self.control
+            .try_submit(move |event_loop| event_loop.send_gossip(to, message));
+        true
+    }
+
+    /// Returns the next message that arrives over a link, with the address at which its sender
+    /// listens for peers. Never returns once the driver is gone. Cancel safe.
+    pub(crate) async fn receive(&self) -> (SocketAddr, Bytes) {
+        let received = self.received.lock().await.recv().await;
+        match received {
+            Some(message) => message,
+            None => pending().await,
+        }
+    }
+}
+
 impl EventLoop {
     /// Sends a gossip message to the peer that listens at `to`, if there is a link to it.
-    pub(crate) fn send_gossip(&self, to: SocketAddr, message: Bytes) {
+    fn send_gossip(&self, to: SocketAddr, message: Bytes) {
         let Some(sender) = self.peers.sender_at(&to.to_string()) else {
             tracing::debug!(%to, "dropped a large gossip message: there is no link to the peer");
             return;

@@ -42,7 +42,7 @@ impl EventLoop {
         }
         let with_store = |hub: &ReplicaId| Some((*hub, self.overlay.hubs.get(hub)?.store?));
         let live: BTreeMap<_, _> = reachable.iter().filter_map(with_store).collect();
-        self.shared.clocks().set_overlay_hubs(live.len());
+        self.shared.clock.samples().set_overlay_hubs(live.len());
         self.shared.overlay_hubs.store(Arc::new(live));
         self.close_surplus_links(us, now);
     }

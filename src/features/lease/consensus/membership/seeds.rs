@@ -75,7 +75,7 @@ impl Leasing {
         // The seed may be a proxy, or another address of a member.
         let connection = timeout(
             QUERY_TIMEOUT,
-            self.0.driver.dial_for_calls(seed, EndpointId::Leases),
+            self.0.driver.calls.dial(seed, EndpointId::Leases),
         )
         .await;
         let (peer, _link) = connection.ok()?.ok()?;

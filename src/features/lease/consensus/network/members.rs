@@ -39,7 +39,7 @@ impl Leasing {
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn connected(&self) -> BoxFuture<'_, BTreeMap<ReplicaId, Voter>> {
         Box::pin(async move {
-            let peers = self.0.driver.reachable_peers().await;
+            let peers = self.0.driver.peers.reachable().await;
             let up = peers.into_iter().filter_map(|peer| peer.info);
             up.filter(|info| !info.is_leaf)
                 .map(|info| {
@@ -57,10 +57,10 @@ impl Leasing {
     /// Returns the stores of the [connected](Self::connected) members. A large cluster is no full
     /// mesh, so there the hubs count too to which links lead through others.
     pub(crate) async fn callable(&self) -> BTreeMap<ReplicaId, Uuid> {
-        let mut stores = BTreeMap::clone(&self.0.driver.overlay_hubs());
+        let mut stores = BTreeMap::clone(&self.0.driver.topology.overlay_hubs());
         if !stores.is_empty() {
             // The overlay can be a moment old.
-            let reachable = self.0.driver.reachable().await;
+            let reachable = self.0.driver.peers.reachable_ids().await;
             stores.retain(|replica, _| reachable.contains(replica));
         }
         let connected = self.connected().await.into_iter();

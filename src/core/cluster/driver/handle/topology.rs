@@ -1,0 +1,69 @@
+//! Tells the driver which nodes to dial.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Instant,
+};
+
+use arc_swap::ArcSwap;
+use grapevine_crdt::raw::ReplicaId;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use crate::driver::{Hub, control::ControlSender, shared::Addresses};
+
+/// The addresses of other nodes, and the choice of the links to them.
+#[derive(Clone)]
+pub struct Topology {
+    pub(super) control: ControlSender,
+    pub(super) addresses: watch::Sender<Arc<Addresses>>,
+    pub(super) overlay_hubs: Arc<ArcSwap<BTreeMap<ReplicaId, Uuid>>>,
+    /// Only a leaf has it.
+    pub(super) redial: Option<watch::Sender<Option<String>>>,
+}
+
+impl Topology {
+    /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until
+    /// they are removed. A leaf tries `seeds` first, which can also be URLs.
+    pub fn set_addresses(&self, seeds: Vec<String>, mut members: BTreeSet<String>) {
+        members.retain(|member| !seeds.contains(member));
+        let addresses = Addresses { seeds, members };
+        self.addresses.send_if_modified(|current| {
+            let changed = **current != addresses;
+            if changed {
+                *current = Arc::new(addresses);
+            }
+            changed
+        });
+    }
+
+    /// Makes a leaf without a link dial `address` at once. It must be one of its addresses.
+    pub fn dial_first(&self, address: String) {
+        if let Some(redial) = &self.redial {
+            redial.send_replace(Some(address));
+        }
+    }
+
+    /// Chooses the links to `hubs`, which include this node. Call it regularly, and before
+    /// [`Self::set_addresses`] gets their addresses. Without it, the driver dials every address.
+    pub async fn set_hubs(&self, hubs: BTreeMap<ReplicaId, Hub>) {
+        self.control
+            .request(|event_loop| event_loop.follow_overlay(hubs))
+            .await;
+    }
+
+    /// Returns the reachable hubs with their stores, if the cluster is too large for a full mesh.
+    /// Most of them have no link to this node, but they take calls.
+    #[must_use]
+    pub fn overlay_hubs(&self) -> Arc<BTreeMap<ReplicaId, Uuid>> {
+        self.overlay_hubs.load_full()
+    }
+
+    /// Dials all hubs for a minute. Returns false if this node does so anyway.
+    pub async fn request_full_mesh(&self) -> bool {
+        self.control
+            .request(|event_loop| event_loop.overlay.request_full_mesh(Instant::now()))
+            .await
+    }
+}
