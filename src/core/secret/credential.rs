@@ -35,7 +35,6 @@ pub struct LeafCredential {
     /// The proof for a join by bundle, until the first bundle of a hub has arrived.
     pub pending_invitation: Option<InvitationSecret>,
     /// True if the leaf has a scope, and so only a part of the data.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "encoding::last_field")]
     pub is_scoped: bool,
 }

@@ -31,8 +31,8 @@ pub(crate) fn decode<T: DeserializeOwned>(prefix: &str, text: &str) -> Option<T>
     codec::decode(value).ok()
 }
 
-/// Reads one of the last fields. An invitation of 0.7.0 or earlier ends before those that it does
-/// not need.
+/// Reads one of the last fields. An invitation or a stored credential of 0.7.0 or earlier ends
+/// before those that it does not need.
 #[expect(clippy::unnecessary_wraps, reason = "serde needs this signature")]
 pub(crate) fn last_field<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
     deserializer: D,

@@ -139,7 +139,7 @@ impl Reachability {
             }
             Ok(_) => Some("there, it leads to another node".to_owned()),
             Err(CallError::Failed(reason)) => Some(reason),
-            // That hub is older, or its own address is the useless one. This says nothing of ours.
+            // The address of that hub may be the useless one. This says nothing of ours.
             Err(CallError::NotRun(_) | CallError::NoResponse(_)) => None,
         };
         check.due = Some(Instant::now() + check.backoff.next_delay());

@@ -176,8 +176,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns our introduction for a connection with this protocol version; `None` before the
-    /// first write of this incarnation.
+    /// Returns our introduction; `None` before the first write of this incarnation.
     pub(super) fn hello(&self) -> Option<PeerInfo> {
         let replica = self.store.replica()?;
         let local = self.local.load();
