@@ -8,7 +8,7 @@
 //! `compression`), and only as fast as the peer receives them (`window`). The `receiver` returns
 //! one [`Message`] after another. A page that a broken connection cut off goes on (`partial`).
 //!
-//! Before that, [`admit`] does the handshake. Both sides compare their protocol versions and, with a
+//! Before that, [`admit`] does the handshake. Both sides compare their versions and, with a
 //! cluster secret, prove it or their key. From then on all bytes are encrypted (`sealed`), which
 //! the layers above do not notice.
 //!

@@ -148,7 +148,7 @@ test("the page knows the refusals by the words that a node uses", async () => {
     "admin/backups.rs",
     "admin/bundles.rs",
     "admin/leaf_bundles.rs",
-    "data/request/caller.rs",
+    "data/request/rights.rs",
   ];
   const sources = await Promise.all(files.map((name) => readFile(new URL(`../../../../core/${name}`, import.meta.url), "utf8")));
   const code = sources.join("").replace(/\/\/.*/g, "");
