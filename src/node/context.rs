@@ -9,7 +9,7 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Eviction, FoundHubs, Gossip, GossipPeer, Member, MemberList, MemberListError,
+    Absence, Eviction, FoundHubs, Gossip, GossipPeer, Member, MemberList, MemberListError,
     MemberListSnapshot,
     driver::{Driver, Hub},
 };
@@ -106,6 +106,8 @@ pub(super) struct KnownMembers {
     /// All incarnations on the list, including those whose entries cannot be read.
     pub(super) incarnations: BTreeSet<ReplicaId>,
     pub(super) evictions: Vec<Eviction>,
+    /// See [`MemberListSnapshot::absent`].
+    pub(super) absent: BTreeMap<ReplicaId, Absence>,
     pub(super) gossip: Vec<GossipPeer>,
     /// The warnings about members that have copies of one data directory.
     pub(super) copy_warnings: Vec<String>,
@@ -170,9 +172,18 @@ impl KnownMembers {
         evictions.filter(move |eviction| eviction.store == store)
     }
 
+    /// Returns the absent members, without those that are returning.
+    pub(super) fn still_absent(&self) -> impl Iterator<Item = (&ReplicaId, &Absence)> {
+        let members = self.member_list.values();
+        let stores: BTreeSet<_> = members.map(|member| member.store_id).collect();
+        let absent = self.absent.iter();
+        absent.filter(move |(_, absence)| !stores.contains(&absence.member.store_id))
+    }
+
     pub(super) fn set_member_list(&mut self, listed: MemberListSnapshot) {
         self.incarnations = listed.incarnations();
         self.evictions = listed.evictions;
+        self.absent = listed.absent;
         self.member_list = listed.members;
         self.read = true;
     }

@@ -5,6 +5,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod deletion_space;
 pub(crate) mod duplicates;
 pub(crate) mod expiry;
+pub(crate) mod hold;
 pub(crate) mod idempotency;
 pub(crate) mod indexes;
 pub(crate) mod retention;

@@ -117,6 +117,11 @@ fn run_world(mut world: World) -> Result<u64, String> {
     world.start();
     let chaos_ms = world.settings.chaos_ms;
     while world.step(chaos_ms) {}
+    heal_and_compare(&mut world)
+}
+
+/// Ends all faults, and compares the nodes with the reference. Returns the time until they agreed.
+pub(crate) fn heal_and_compare(world: &mut World) -> Result<u64, String> {
     world.heal();
     let healed_ms = world.now_ms;
     let until_ms = healed_ms + MAX_HEALING_MS;
@@ -153,7 +158,7 @@ fn run_world(mut world: World) -> Result<u64, String> {
     world.compare()?;
     if !world.disturbed {
         world.compare_offline_clients()?;
-        collect_all(&mut world)?;
+        collect_all(world)?;
     }
     Ok(converged_ms - healed_ms)
 }

@@ -15,6 +15,7 @@ mod idempotency_records;
 mod leaf_keys;
 mod leaves;
 mod links;
+mod long_voyages;
 mod lost_past;
 mod lost_writers;
 mod offline_edits;

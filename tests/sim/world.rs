@@ -102,6 +102,8 @@ pub(crate) struct World {
     pub(crate) disturbed: bool,
     /// True if any node has evicted another.
     pub(crate) has_evicted: bool,
+    /// The last contact with the ship, in a run whose evictions are those of the timer.
+    pub(crate) last_contact_ms: Option<u64>,
     /// Whether clients write and faults happen.
     pub(crate) chaos: bool,
     pub(crate) checked: Vec<Invariant>,
@@ -144,6 +146,7 @@ impl World {
             history: History::default(),
             disturbed: false,
             has_evicted: false,
+            last_contact_ms: None,
             chaos: true,
             checked: Invariant::ALL.to_vec(),
             violations: Vec::new(),

@@ -52,7 +52,7 @@ use grapevine_util::mutex;
 pub use join::{JOIN_PATIENCE, JoinError, join};
 pub use losses::loss_count;
 pub use member_list::{
-    Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
+    Absence, Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
 pub use names::name_list;
 pub use shard_map::{LEAF_WITH_LAYOUT, ShardMap, ShardNode};

@@ -9,6 +9,7 @@
 //! arrives in parts, so the tombstone of an incarnation can arrive before the entry of the next
 //! one. Without this rule, garbage collection would then wait for neither.
 
+mod absence;
 mod eviction;
 mod member;
 
@@ -25,10 +26,12 @@ use grapevine_util::codec::CodecError;
 use uuid::Uuid;
 
 pub use self::{
+    absence::Absence,
     eviction::{Eviction, MAX_EVICTIONS},
     member::Member,
 };
 use self::{
+    absence::absent_members,
     eviction::{evicted, eviction_cell, evictions_of},
     member::{bytes_of, field},
 };
@@ -57,6 +60,9 @@ pub struct MemberListSnapshot {
     pub excess: BTreeMap<String, Vec<ReplicaId>>,
     /// The evictions, ordered by incarnation.
     pub evictions: Vec<Eviction>,
+    /// The absent members, by their evicted incarnations. One that is returning has an entry in
+    /// `members` too.
+    pub absent: BTreeMap<ReplicaId, Absence>,
     /// The version vector of the member list.
     pub vector: VersionVector,
 }
@@ -78,6 +84,13 @@ impl MemberListSnapshot {
     pub fn into_stores(self) -> BTreeMap<Uuid, Member> {
         let members = self.members.into_values();
         members.map(|member| (member.store_id, member)).collect()
+    }
+
+    /// Returns the entries of the absent members, and then those on the list.
+    pub fn into_members_and_absent(self) -> impl Iterator<Item = (ReplicaId, Member)> {
+        let absent = self.absent.into_iter();
+        let absent = absent.map(|(replica, absence)| (replica, absence.member));
+        absent.chain(self.members)
     }
 
     /// Returns the names that more than one store uses, with the incarnations that use them.
@@ -205,31 +218,60 @@ impl MemberList {
         Ok(losses::record(&self.store).await?)
     }
 
-    /// Deletes the entry of another node, if there is one, and records the eviction. With a layout,
-    /// that is a loss: the node may have writes that no other replica has.
+    /// Forgets another node, which may be absent: deletes its entry, and records the eviction. With
+    /// a layout, that is a loss: the node may have writes that no other replica has.
     pub async fn evict(&self, replica: ReplicaId) -> Result<(), MemberListError> {
         let layout = self.store.snapshot().entity(&Layout::entity_id())?;
         // The loss comes first, so that a crash between the two writes does not hide it.
         if layout.is_some() && self.read()?.incarnations().contains(&replica) {
             self.record_loss().await?;
         }
+        self.record_eviction(replica, Vec::new()).await
+    }
+
+    /// Evicts a member and remembers it as absent, or records that its hold has ended.
+    pub async fn set_absence(
+        &self,
+        replica: ReplicaId,
+        absence: &Absence,
+    ) -> Result<(), MemberListError> {
+        self.record_eviction(replica, absence.encode()?).await
+    }
+
+    /// Returns the last contacts of the absent members for which deletions are held, the earliest
+    /// first. A sharded cluster holds none.
+    #[must_use]
+    pub fn holds(&self, list: &MemberListSnapshot) -> BTreeSet<(u64, ReplicaId)> {
+        let absent = list.absent.iter();
+        let held = absent.filter(|(_, absence)| absence.is_held && !self.has_layout());
+        held.map(|(replica, absence)| (absence.last_contact_ms, *replica))
+            .collect()
+    }
+
+    /// Deletes the entry of `replica`, and adds an eviction with `value`. It adds none if the node
+    /// is neither a member nor absent.
+    async fn record_eviction(
+        &self,
+        replica: ReplicaId,
+        value: Vec<u8>,
+    ) -> Result<(), MemberListError> {
         if LeafId::is_leaf(replica) {
             self.remove_excess(replica).await?;
         }
         let by = self.store.identity().store_id;
         self.change(replica, move |edit| {
-            if bytes_of(edit.entity).is_none() {
-                // The entry's tombstone may belong to a write that no member holds completely any
-                // more. A new tombstone replaces it.
-                let stored = edit.entity.field(&field());
-                return stored
-                    .map_or_else(Vec::new, |_| vec![cell(edit, field(), Value::Tombstone)]);
-            }
-            let mut cells = vec![cell(edit, field(), Value::Tombstone)];
-            let member = Member::read(edit.entity);
+            // Even a deleted entry gets a tombstone, because its own may belong to a write that no
+            // member holds completely any more.
+            let stored = edit.entity.field(&field());
+            let mut cells = Vec::from_iter(stored.map(|_| cell(edit, field(), Value::Tombstone)));
+            let absent = || {
+                let mut evictions = evictions_of(replica, edit.entity, |_| true);
+                evictions.find_map(|(_, value)| Some(Absence::decode(value?)?.member))
+            };
+            let member = Member::read(edit.entity).or_else(absent);
             let store = member.map_or(Uuid::nil(), |member| member.store_id);
             if store != by && !store.is_nil() {
-                cells.push(eviction_cell(edit, store, by));
+                cells.push(eviction_cell(edit, store, by, value));
             }
             cells
         })
@@ -313,6 +355,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
         .unreadable
         .extend(damaged.map(|id| ReplicaId::from_bytes(*id.as_bytes())));
     let mut leaves = BTreeMap::<String, Vec<ReplicaId>>::new();
+    let mut values = Vec::new();
     snapshot
         .without_damaged()
         .list(&listing, &mut |id, entity| {
@@ -355,15 +398,17 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
                     }
                 }
             }
-            listed
-                .evictions
-                .extend(evictions_of(incarnation, &entity, &is_whole));
+            for (eviction, value) in evictions_of(incarnation, &entity, &is_whole) {
+                listed.evictions.push(eviction);
+                values.extend(value.map(|value| (eviction, Absence::decode(value))));
+            }
             if is_leaf && listed.unreadable.len() > MAX_MEMBERS / 2 {
                 // These tombstones name no leaf, so they share one limit.
                 listed.unreadable.remove(&incarnation);
             }
             break_if(listed.members.len() + listed.unreadable.len() >= MAX_MEMBERS)
         })?;
+    listed.absent = absent_members(values);
     Ok(listed)
 }
 

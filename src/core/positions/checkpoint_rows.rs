@@ -136,34 +136,44 @@ pub struct PrunePlan {
     pub obsolete: Vec<EntityId>,
     /// The new horizon, if the remaining checkpoints raise it.
     pub horizon: Option<Horizon>,
+    /// Set instead of `horizon` while that stands still for absent members.
+    pub held: Option<HeldHorizon>,
     /// The time at which the next checkpoint becomes old.
     pub next_ms: Option<u64>,
 }
 
+/// Where the horizon could rise while it stands still for absent members.
+#[derive(Debug)]
+pub struct HeldHorizon {
+    /// The horizon that is due without the hold.
+    pub due: Horizon,
+    /// A higher horizon that has not passed the last contact of any of them, if there is one.
+    pub harmless: Option<Horizon>,
+}
+
+/// The checkpoints of each incarnation, in the order of its commits.
+type Incarnations = BTreeMap<String, Vec<(EntityId, CheckpointKey)>>;
+
 impl PrunePlan {
-    /// Returns what to do at `now_ms`. `members` are the incarnations that have not ended.
+    /// Returns what to do at `now_ms`. `members` are the incarnations that have not ended. `holds`
+    /// are the last contacts of the absent members for which the horizon stands still.
     pub fn new(
         rows: &dyn Rows,
         (ours, before): (&StoredWrites, &Horizon),
         retention: CheckpointRetention,
         members: &BTreeSet<Origin>,
+        holds: &BTreeSet<u64>,
         now_ms: u64,
     ) -> Result<Self, StoreError> {
         let members: BTreeSet<String> = members.iter().map(Origin::to_string).collect();
-        let mut incarnations: BTreeMap<String, Vec<(EntityId, CheckpointKey)>> = BTreeMap::new();
-        for id in stored_ids(rows, "0", Horizon::KEYS[0])? {
-            if let Some((origin, mut key)) = Checkpoint::read_key(id.key()) {
-                // A repair of the clock changes the time of the write, but not that in the key.
-                if key.unix_ms > now_ms
-                    && let Ok(Some(stored)) = read_entity(rows, &id)
-                    && let Some(written) = Checkpoint::written(&stored)
-                {
-                    key.unix_ms = key.unix_ms.min(written.unix_ms());
-                }
-                let of_origin = incarnations.entry(origin.to_owned()).or_default();
-                of_origin.push((id, key));
-            }
-        }
+        let incarnations = stored_checkpoints(rows, now_ms)?;
+        // The last checkpoint before each contact stays, so that one hold can end without the later
+        // ones. Sessions need the last checkpoint of an incarnation as long as it has any.
+        let anchors: Vec<_> = holds
+            .iter()
+            .map(|ms| last_before(&incarnations, *ms))
+            .collect();
+        let spared: BTreeSet<&EntityId> = anchors.iter().flatten().flatten().copied().collect();
         // The state of a member without a checkpoint is unknown.
         let all_reported = members
             .iter()
@@ -171,40 +181,38 @@ impl PrunePlan {
         let mut plan = Self::default();
         let mut firsts = Vec::new();
         let mut is_old = false;
-        for (origin, entries) in incarnations {
+        for (origin, entries) in &incarnations {
             let times: Vec<CheckpointKey> = entries.iter().map(|(_, key)| *key).collect();
             let old_ms = times.iter().flat_map(|key| retention.old_from_ms(*key));
             plan.next_ms = old_ms.filter(|ms| *ms > now_ms).chain(plan.next_ms).min();
-            let needed = retention.needed(&times, now_ms, !members.contains(&origin));
+            let needed = retention.needed(&times, now_ms, !members.contains(origin));
             let (needed, obsolete): (Vec<_>, Vec<_>) = entries
-                .into_iter()
+                .iter()
+                .filter(|(id, key)| needed.contains(key) || !spared.contains(id))
                 .partition(|(_, key)| needed.contains(key));
             let has_expired = |key: &CheckpointKey| key.unix_ms <= retention.valid_from_ms(now_ms);
             if obsolete.len() >= MIN_THINNED || obsolete.iter().any(|(_, key)| has_expired(key)) {
-                let ids = obsolete.into_iter().map(|(id, _)| id);
+                let ids = obsolete.into_iter().map(|(id, _)| id.clone());
                 plan.obsolete.extend(ids);
             }
             let Some((first, key)) = needed.first() else {
                 continue;
             };
             is_old |= has_expired(key);
-            firsts.push(first.clone());
+            firsts.push(first);
         }
         // The new horizon has the writes that the oldest needed checkpoints of all incarnations
         // share. At least one of these must be older than the TTL of positions. Otherwise the
         // horizon could cover recent deletions.
         if is_old && all_reported {
-            let mut time = Timestamp::MAX;
-            let cut = ours.common_cut(firsts.iter().map(|id| {
-                // A checkpoint that cannot be read covers nothing.
-                let stored = read_entity(rows, id).ok().flatten().unwrap_or_default();
-                time = time.min(Checkpoint::written(&stored).unwrap_or_default());
-                Checkpoint::read(&stored).unwrap_or_default()
-            }));
-            if !before.cut.includes(&cut) {
-                plan.horizon
-                    .insert(before.clone())
-                    .join(&[Horizon { cut, time }]);
+            plan.horizon = raised_horizon(rows, (ours, before), &firsts);
+            if let Some(earliest) = anchors.first() {
+                let harmless = earliest.and_then(|[anchor, _]| {
+                    firsts.push(anchor);
+                    raised_horizon(rows, (ours, before), &firsts)
+                });
+                let due = plan.horizon.take();
+                plan.held = due.map(|due| HeldHorizon { due, harmless });
             }
             for (_, id) in stored_preimages(rows)? {
                 if read_checkpoint(rows, &id)?.is_some_and(|preimage| before.covers(&preimage)) {
@@ -214,6 +222,53 @@ impl PrunePlan {
         }
         Ok(plan)
     }
+}
+
+fn stored_checkpoints(rows: &dyn Rows, now_ms: u64) -> Result<Incarnations, StoreError> {
+    let mut incarnations = Incarnations::new();
+    for id in stored_ids(rows, "0", Horizon::KEYS[0])? {
+        if let Some((origin, mut key)) = Checkpoint::read_key(id.key()) {
+            // A repair of the clock changes the time of the write, but not that in the key.
+            if key.unix_ms > now_ms
+                && let Ok(Some(stored)) = read_entity(rows, &id)
+                && let Some(written) = Checkpoint::written(&stored)
+            {
+                key.unix_ms = key.unix_ms.min(written.unix_ms());
+            }
+            let of_origin = incarnations.entry(origin.to_owned()).or_default();
+            of_origin.push((id, key));
+        }
+    }
+    Ok(incarnations)
+}
+
+/// Returns the newest checkpoint up to `unix_ms`, and the last one of the same incarnation.
+fn last_before(incarnations: &Incarnations, unix_ms: u64) -> Option<[&EntityId; 2]> {
+    let candidates = incarnations.values().filter_map(|entries| {
+        let (id, key) = entries.iter().rfind(|(_, key)| key.unix_ms <= unix_ms)?;
+        Some((key.unix_ms, [id, &entries.last()?.0]))
+    });
+    candidates.max().map(|(_, ids)| ids)
+}
+
+/// Returns the horizon with the writes that `checkpoints` share, if `before` lacks any of them.
+fn raised_horizon(
+    rows: &dyn Rows,
+    (ours, before): (&StoredWrites, &Horizon),
+    checkpoints: &[&EntityId],
+) -> Option<Horizon> {
+    let mut time = Timestamp::MAX;
+    let cut = ours.common_cut(checkpoints.iter().map(|id| {
+        // A checkpoint that cannot be read covers nothing.
+        let stored = read_entity(rows, id).ok().flatten().unwrap_or_default();
+        time = time.min(Checkpoint::written(&stored).unwrap_or_default());
+        Checkpoint::read(&stored).unwrap_or_default()
+    }));
+    (!before.cut.includes(&cut)).then(|| {
+        let mut horizon = before.clone();
+        horizon.join(&[Horizon { cut, time }]);
+        horizon
+    })
 }
 
 /// Returns the checkpoints, or horizons, with keys between `from` and `to`, in key order.

@@ -25,6 +25,7 @@ mod spacing;
 mod tokens;
 
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
     time::Duration,
@@ -34,13 +35,13 @@ use futures_util::future::BoxFuture;
 use grapevine_cluster::{MemberList, driver::Driver};
 use grapevine_crdt::raw::{FieldCell, ReplicaId, VersionVector};
 use grapevine_model::{
-    Checkpoint, CheckpointKey, Collection, EntityId, Moment, Origin, PartitionId, PartitionSet,
-    Position,
+    Checkpoint, CheckpointKey, Collection, Cut, EntityId, Moment, Origin, PartitionId,
+    PartitionSet, Position,
 };
 use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError, WriteMode};
 use grapevine_util::clock::WallClock;
 use tokio::{
-    sync::{Mutex, Notify},
+    sync::{Mutex, Notify, watch},
     time::timeout,
 };
 
@@ -130,6 +131,10 @@ pub struct Checkpoints {
     /// Set if the last pruning found no work: its input, and the time until which pruning is
     /// skipped for the same input.
     idle: Mutex<Option<([u64; 3], u64)>>,
+    /// See [`Self::held_cut`].
+    held_cut: watch::Sender<Option<Arc<Cut>>>,
+    /// The causally stable writes of each partition.
+    stable: OnceLock<watch::Receiver<BTreeMap<PartitionId, VersionVector>>>,
     new_token_moment: Notify,
     refresher: OnceLock<Weak<dyn CutRefresher>>,
 }
@@ -150,14 +155,18 @@ impl Checkpoints {
             shared_bytes: AtomicU64::new(u64::MAX),
             last_checkpoint: Mutex::default(),
             idle: Mutex::default(),
+            held_cut: watch::Sender::default(),
+            stable: OnceLock::new(),
             new_token_moment: Notify::new(),
             refresher: OnceLock::new(),
         }
     }
 
-    /// Makes the checkpoints record the known cut once `driver` announces a layout.
+    /// Makes the checkpoints record the known cut once `driver` announces a layout, and tells them
+    /// which writes are stable.
     pub fn set_driver(&self, driver: &Driver) {
         self.positions.known().set_driver(driver);
+        self.stable.get_or_init(|| driver.gc.stable());
     }
 
     /// Lets checkpoints refresh the known cut before they record it. Later calls change nothing.

@@ -17,6 +17,7 @@
 //! - A *preimage* is a replicated record of the writes that one hash in a checkpoint stands for.
 //! - The *horizon* is the cut that every valid position includes. Nodes may garbage-collect the
 //!   deletions in it, because no client needs them any more.
+//! - The *hold* keeps the horizon where it is while a member is absent.
 //! - The *loss count* rises when a sharded cluster may have lost writes. A client whose position
 //!   has a lower count must read everything again.
 //!
@@ -47,7 +48,9 @@ mod tombstone_retention;
 
 pub use activity::Activity;
 pub use checkpoint_reader::CheckpointReader;
-pub use checkpoint_rows::{PrunePlan, horizon, missing_preimages, retains_deletions_in};
+pub use checkpoint_rows::{
+    HeldHorizon, PrunePlan, horizon, missing_preimages, retains_deletions_in,
+};
 pub use checkpoints::{Checkpoints, CutRefresher};
 pub use cut_view::CutView;
 pub use grapevine_store::PositionError;

@@ -51,7 +51,7 @@ pub use local::{
     commit_feed::{CommitFeed, Handover},
 };
 pub use local_node::LocalNode;
-pub use quota::{QuotaUsage, Quotas};
+pub use quota::{QuotaUsage, Quotas, deletions::Allowances};
 pub use reads::{
     Reads, ViewSource,
     conflicts::Conflicts,

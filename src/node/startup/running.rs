@@ -52,6 +52,7 @@ use crate::{
         deletion_space::DeletionSpaceWorker,
         duplicates::DuplicateWorker,
         expiry::Expiry,
+        hold::HoldWorker,
         idempotency::IdempotencyWorker,
         indexes::IndexWorker,
         retention::TopicRetention,
@@ -283,6 +284,9 @@ impl NodeCore {
             &service,
             tombstone_retention(&node.config),
         ));
+        if !node.driver.local().is_leaf {
+            node.spawn_worker(HoldWorker::new(&node, &service));
+        }
         if let Some(key_loader) = key_loader {
             node.spawn(key_loader.run());
         }

@@ -9,7 +9,7 @@
 //! 2. Later, the sentinel is *causally stable*: every member has it, and we have all that they
 //!    wrote before. So no renewal is on its way, and we remove what had expired by then.
 //!
-//! An absent member stops step 2, and an evicted one delays it for the keys that it knew. If the
+//! A silent member stops step 2, and an evicted one delays it for the keys that it knew. If the
 //! expired values then exceed `retain_expired_mib`, the oldest are removed without waiting.
 //!
 //! The live replicas divide the keys among themselves: see [`WorkShare`].
@@ -78,6 +78,16 @@ struct ExpiryState {
     sentinels: BTreeMap<PartitionId, Sentinel>,
     evicted: Option<Arc<EvictedMembers>>,
     last_round: Option<RoundInput>,
+}
+
+impl ExpiryState {
+    /// Returns the time before which deletions are forgotten when all clocks have passed
+    /// `cutoff_ms`. During a hold, it stands still like the horizon.
+    fn forgotten_ms(&self, cutoff_ms: u64, remember_ms: u64) -> u64 {
+        let held_since_ms = self.evicted.as_ref().and_then(|all| all.held_since_ms);
+        let now_ms = cutoff_ms.min(held_since_ms.unwrap_or(u64::MAX));
+        now_ms.saturating_sub(remember_ms)
+    }
 }
 
 struct Sentinel {
@@ -205,13 +215,10 @@ impl Expiry {
         let Some(evicted) = state.evicted.clone() else {
             return Ok(rows);
         };
-        let forgotten_ms = self
-            .clock
-            .unix_ms()
-            .saturating_sub(self.remember_deletions_ms);
+        let forgotten_ms = state.forgotten_ms(self.clock.unix_ms(), self.remember_deletions_ms);
         let snapshot = self.store.snapshot();
         blocking(move || {
-            rows.retain(|row| row.due_ms < forgotten_ms || !evicted.may_need(&snapshot, row));
+            rows.retain(|row| !evicted.may_need(&snapshot, row, forgotten_ms));
             Ok(rows)
         })
         .await
@@ -232,6 +239,10 @@ impl Expiry {
         let Some(latest_ms) = ready.values().map(|(_, cutoff_ms)| *cutoff_ms).max() else {
             return Ok(());
         };
+        // The earliest cutoff holds for all of these partitions.
+        let cutoffs = ready.values().map(|(_, cutoff_ms)| *cutoff_ms);
+        let forgotten_ms =
+            state.forgotten_ms(cutoffs.min().unwrap_or(0), self.remember_deletions_ms);
         let ready = Arc::new(ready);
         let mut scan = self.scan(latest_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
@@ -249,10 +260,9 @@ impl Expiry {
             });
             self.clean_up_sets(sets.collect()).await?;
             let ready = Arc::clone(&ready);
-            let remember_ms = self.remember_deletions_ms;
             let removed = self.write(rows, move |row, edit| {
                 let (stable, cutoff_ms) = &ready[&row.id.partition()];
-                clean_up_entity(row, edit, stable, *cutoff_ms, remember_ms)
+                clean_up_entity(row, edit, stable, *cutoff_ms, forgotten_ms)
             });
             removed.await?;
         }
@@ -296,7 +306,7 @@ impl Expiry {
             });
             let rows = self.without_delayed(state, rows).await?;
             let mut partitions = BTreeSet::new();
-            let remember_ms = self.remember_deletions_ms;
+            let forgotten_ms = state.forgotten_ms(cutoff_ms, self.remember_deletions_ms);
             let written = self.write(rows, move |row, edit| {
                 let map = OrMapView::new(edit.entity);
                 // Without this check, data that no clean-up changes would get sentinels for ever.
@@ -306,7 +316,7 @@ impl Expiry {
                         !clean_up.has_work(edit).unwrap_or(false)
                     }
                     None => {
-                        clean_up_entity(row, edit, edit.vector, cutoff_ms, remember_ms).is_empty()
+                        clean_up_entity(row, edit, edit.vector, cutoff_ms, forgotten_ms).is_empty()
                     }
                 };
                 if partitions.contains(&row.id.partition()) || is_useless() {
@@ -404,9 +414,8 @@ fn clean_up_entity(
     edit: &Edit<'_>,
     stable: &VersionVector,
     cutoff_ms: u64,
-    remember_ms: u64,
+    forgotten_ms: u64,
 ) -> Vec<FieldCell> {
-    let forgotten_ms = cutoff_ms.saturating_sub(remember_ms);
     core_collection(row.id.collection()).map_or_else(Vec::new, |rules| {
         rules.clean_up(edit, stable, cutoff_ms, forgotten_ms)
     })

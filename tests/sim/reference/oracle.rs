@@ -7,7 +7,7 @@ use std::{
     fmt::Write as _,
 };
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounterView, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, PnCounterView, Seq, Timestamp, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
 
 use crate::{
@@ -48,7 +48,37 @@ fn visible_cells(entity: Option<&Entity>) -> Vec<FieldCell> {
     cells
 }
 
+/// The visible values of an entity, without the dots and the times of their writes.
+fn visible_values(entity: Option<&Entity>) -> Vec<(&FieldKey, &Value)> {
+    let visible = entity.filter(|entity| entity.is_visible());
+    let fields = visible.into_iter().flat_map(Entity::fields);
+    let values = fields.map(|(key, field)| (key, &field.winner().value));
+    values
+        .filter(|(_, value)| matches!(value, Value::Bytes(_) | Value::Part(_)))
+        .collect()
+}
+
 impl World {
+    /// Compares the data of users with the merge of what clients have written. That model has no
+    /// timer, no garbage collection, and none of the writes of a rejoin.
+    pub(crate) fn compare_with_client_writes(&self) -> Result<(), String> {
+        for (partition, writes) in &self.history.partitions {
+            let is_of_client = |dot| !self.history.rewritten.contains(&(*partition, dot));
+            let stored = PartitionContents::from_rows(&self.nodes[0].rows, *partition);
+            for (id, expected) in fold(writes, is_of_client) {
+                let is = visible_values(stored.entities.get(&id));
+                let should = visible_values(Some(&expected));
+                if id.collection().is_of_users() && is != should {
+                    return Err(format!(
+                        "{id} shows {is:?}, but without timers {should:?}; all that was written is {:?}",
+                        writes.entities.get(&id)
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Compares every node with the expected contents and with every other node.
     pub(crate) fn compare(&self) -> Result<(), String> {
         for partition in PartitionId::all() {

@@ -64,7 +64,7 @@ fn away_for_long() -> (World, Fixture) {
 }
 
 fn assert_kept_and_not_back(world: &World, written: &Fixture) {
-    assert!(world.all_show(&written.edited, &[("note", 7)]));
+    assert!(world.all_show(&written.edited, &[("name", 1), ("note", 7)]));
     assert!(world.all_show(&written.unchanged, &[("name", 1)]));
     for id in &written.deleted {
         assert!(world.all_show(id, &[]), "{id} must not come back");
@@ -73,7 +73,7 @@ fn assert_kept_and_not_back(world: &World, written: &Fixture) {
 }
 
 #[test]
-fn a_node_that_was_away_for_long_keeps_its_edit_and_revives_nothing() {
+fn a_node_that_was_away_for_long_brings_back_only_the_contact_that_it_has_edited() {
     let (mut world, written) = away_for_long();
     world.reunite();
     world.read_member_lists();
@@ -180,7 +180,7 @@ fn deletions_that_the_first_peer_has_collected_lose_to_unseen_edits_on_all_nodes
     for restarts in [false, true] {
         let (mut world, entities) = away_from_one(None, 0, restarts);
         assert_returned_without_repair(&mut world, &entities);
-        assert!(world.all_show(&entities.contact, &[("note", 7)]));
+        assert!(world.all_show(&entities.contact, &[("name", 1), ("note", 7)]));
         assert!(world.all_show(&entities.key, &[("value", 7)]));
         assert!(world.all_show(&entities.field, &[("name", 1), ("note", 7)]));
     }
@@ -252,7 +252,7 @@ fn a_rejoin_that_is_interrupted_claims_nothing_that_is_missing() {
     world.reunite();
     world.read_member_lists();
     world.converge();
-    assert!(world.all_show(&written.edited, &[("note", 7)]));
+    assert!(world.all_show(&written.edited, &[("name", 1), ("note", 7)]));
     assert!(world.all_show(&written.unchanged, &[("name", 1), ("note", 2)]));
     for id in &written.deleted {
         assert!(world.all_show(id, &[]), "{id} must not come back");

@@ -125,6 +125,8 @@ pub(crate) enum Fault {
     RanksByArrival,
     /// Deletions are collected as soon as every member knows them, even if clients do not.
     ForgetsTooEarly,
+    /// The horizon rises while a member is absent, as after the end of its hold.
+    HoldsNothing,
     /// A node treats every position as a current one.
     TakesPositionsForNew,
     /// A node writes a checkpoint without the preimages of its hashes.

@@ -250,15 +250,19 @@ impl World {
             .iter()
             .any(|(member, _)| *member == incarnation)
         {
-            let store = self.nodes[victim].store;
-            let by = self.nodes[number].store;
-            self.has_evicted = true;
-            if store != by {
-                let id = eviction_id(store, by, self.now_ms);
-                self.write(number, id, Change::Put(store));
-            }
-            self.write(number, entry_id(incarnation), Change::Delete);
+            self.evict_entry(number, incarnation, self.nodes[victim].store);
         }
+    }
+
+    /// A node deletes the entry of an incarnation of `store`, and records the eviction.
+    pub(crate) fn evict_entry(&mut self, number: usize, incarnation: ReplicaId, store: u32) {
+        let by = self.nodes[number].store;
+        self.has_evicted = true;
+        if store != by {
+            let id = eviction_id(store, by, self.now_ms);
+            self.write(number, id, Change::Put(store));
+        }
+        self.write(number, entry_id(incarnation), Change::Delete);
     }
 }
 

@@ -25,6 +25,8 @@ impl World {
         match self.rng.random_range(0..kinds) {
             6 if self.is_sharded() && self.settings.disturbs => self.lose_disk(number),
             6 if self.is_sharded() => self.isolate(number),
+            // A bundle would be a contact.
+            6 if self.network.away.is_some() => {}
             6 => self.send_bundle(),
             7 => {
                 let disk = self.nodes[number].disk.clone();

@@ -31,6 +31,8 @@ pub(crate) struct Packet {
 pub(crate) struct Network {
     /// Nodes on different sides do not reach each other.
     sides: Vec<u8>,
+    /// This node reaches no other, whatever the sides are.
+    pub(crate) away: Option<usize>,
     /// The time at which the last message of each lane arrives.
     last_ms: BTreeMap<(usize, usize, Lane), u64>,
     /// The time until which each lane of a slow link is busy.
@@ -64,6 +66,7 @@ impl Network {
     pub(crate) fn new(nodes: usize) -> Self {
         Self {
             sides: vec![0; nodes],
+            away: None,
             last_ms: BTreeMap::new(),
             busy_ms: BTreeMap::new(),
             bytes: 0,
@@ -79,7 +82,8 @@ impl Network {
     }
 
     pub(crate) fn reach(&self, one: usize, other: usize) -> bool {
-        self.sides[one] == self.sides[other]
+        let is_away = |number| self.away == Some(number);
+        self.sides[one] == self.sides[other] && is_away(one) == is_away(other)
     }
 }
 

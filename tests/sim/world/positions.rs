@@ -90,7 +90,10 @@ impl World {
         let now_ms = self.true_ms();
         let writes = StoredWrites::from_cut(&node.state.cut());
         let before = self.horizon(number);
-        let due = PrunePlan::new(&node.rows, (&writes, &before), RETENTION, &members, now_ms);
+        let is_held = self.fault != Some(Fault::HoldsNothing) && !self.evictions(number).is_empty();
+        let holds = BTreeSet::from_iter(self.last_contact_ms.filter(|_| is_held));
+        let writes = (&writes, &before);
+        let due = PrunePlan::new(&node.rows, writes, RETENTION, &members, &holds, now_ms);
         let due = due.expect("rows in memory can be read");
         let ours = node.incarnation;
         for id in due.obsolete {

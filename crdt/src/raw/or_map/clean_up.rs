@@ -68,10 +68,16 @@ impl OrMapView<'_> {
         starts
             .chain(self.lifetimes.starts())
             .any(|start| start <= since)
-            || self
-                .single_slots(None)
-                .any(|stored| is_away(stored.slot.owner))
+            || self.has_counts_of(is_away)
             || !self.cancellations.is_empty()
+    }
+
+    /// Returns true if the map has increments, or the baseline that cancels them, of a replica that
+    /// `is_selected` accepts.
+    #[must_use]
+    pub fn has_counts_of(&self, is_selected: impl Fn(Origin) -> bool) -> bool {
+        self.single_slots(None)
+            .any(|stored| is_selected(stored.slot.owner))
     }
 
     /// Returns the cells of the write `dot` at `time` that removes what nobody needs any more.

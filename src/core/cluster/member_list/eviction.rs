@@ -15,9 +15,9 @@ use uuid::Uuid;
 
 use crate::entries::cell;
 
-/// Maximum number of evictions that are remembered. If there are more, those of the youngest
-/// incarnations are kept. If the eviction of a node is forgotten before the node returns, it does
-/// not have to rejoin.
+/// Maximum number of evictions of forgotten members that are remembered. If there are more, those
+/// of the youngest incarnations are kept. If the eviction of a node is dropped before the node
+/// returns, it does not have to rejoin.
 pub const MAX_EVICTIONS: usize = 1_000;
 
 /// An eviction that the evicted node has not cleared yet.
@@ -59,13 +59,14 @@ impl Eviction {
     }
 }
 
-/// Returns the evictions of `incarnation` that are not cleared. An eviction counts as cleared only
-/// once the version vector covers the tombstone that clears it.
+/// Returns the evictions of `incarnation` that are not cleared, each with its value. An eviction
+/// counts as cleared only once the version vector covers the tombstone that clears it. Until then,
+/// it has no value.
 pub(super) fn evictions_of(
     incarnation: ReplicaId,
     entity: &Entity,
     is_whole: impl Fn(Dot) -> bool,
-) -> impl Iterator<Item = Eviction> {
+) -> impl Iterator<Item = (Eviction, Option<&[u8]>)> {
     entity.fields().filter_map(move |(key, field)| {
         let FieldKey::Register(name) = key else {
             return None;
@@ -76,19 +77,20 @@ pub(super) fn evictions_of(
         if visible.value == Value::Tombstone && is_whole(visible.dot) {
             return None;
         }
-        Some(Eviction {
+        let eviction = Eviction {
             incarnation,
             store: Uuid::parse_str(store).ok()?,
             by: Uuid::parse_str(by).ok()?,
             mark: u64::from_str_radix(mark, 16).ok()?,
             dot: visible.dot,
-        })
+        };
+        Some((eviction, visible.bytes()))
     })
 }
 
-pub(super) fn eviction_cell(edit: &Edit<'_>, store: Uuid, by: Uuid) -> FieldCell {
+pub(super) fn eviction_cell(edit: &Edit<'_>, store: Uuid, by: Uuid, value: Vec<u8>) -> FieldCell {
     let key = evicted(store, by, edit.time.as_u64());
-    cell(edit, key, Value::Bytes(Vec::new()))
+    cell(edit, key, Value::Bytes(value))
 }
 
 pub(super) fn evicted(store: Uuid, by: Uuid, mark: u64) -> FieldKey {

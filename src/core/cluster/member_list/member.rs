@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{Entity, FieldKey, ReplicaId, Value};
 use grapevine_model::{FeatureSet, LeafId};
+use grapevine_store::has_store_mark;
 use grapevine_sync::engine::Quorum;
 use grapevine_util::{
     codec::{self, CodecError},
@@ -75,6 +76,16 @@ impl Member {
     fn describes_leaf(&self, replica: ReplicaId) -> bool {
         let leaf = LeafId::new(&self.name);
         self.is_leaf && leaf.owns(replica) && leaf.owns_store(self.store_id)
+    }
+
+    /// Returns true if `replica` is one of its incarnations, also an earlier one.
+    #[must_use]
+    pub fn has_incarnation(&self, replica: ReplicaId) -> bool {
+        if LeafId::is_leaf(replica) {
+            LeafId::new(&self.name).owns(replica)
+        } else {
+            has_store_mark(replica, self.store_id)
+        }
     }
 
     /// Returns true if it counts in the majorities of other nodes.

@@ -110,13 +110,14 @@ impl Registry {
         let member_list = self.member_list();
         let reader = member_list.clone();
         let list = run_blocking(move || reader.read()).await;
-        let mut list = list.unwrap_or(Err(StoreError::Closed))?;
-        list.members
-            .retain(|_, member| member.is_leaf && member.name == name);
+        let list = list.unwrap_or(Err(StoreError::Closed))?;
         // An entry whose removal is incomplete has no name, but still counts as a member.
         let leaf = LeafId::new(name);
-        list.unreadable.retain(|replica| leaf.owns(*replica));
-        let mut members = list.incarnations();
+        let mut members = list.unreadable.clone();
+        members.retain(|replica| leaf.owns(*replica));
+        let named = list.into_members_and_absent();
+        let named = named.filter(|(_, member)| member.is_leaf && member.name == name);
+        members.extend(named.map(|(replica, _)| replica));
         members.retain(|replica| is_selected(*replica));
         for replica in &members {
             member_list.evict(*replica).await?;

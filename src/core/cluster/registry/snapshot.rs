@@ -69,7 +69,7 @@ impl RegistrySnapshot {
                 ControlFlow::Continue(())
             })?;
         }
-        for (_, member) in members.members()? {
+        for (_, member) in members.read()?.into_members_and_absent() {
             if member.is_leaf {
                 registry.leaves.insert(member.name);
             } else {

@@ -64,6 +64,12 @@ impl QuotaLimits {
         }
     }
 
+    /// Returns the allowance for remembered deletions.
+    #[must_use]
+    pub const fn max_deletion_bytes(self) -> u64 {
+        self.deletions
+    }
+
     /// Returns the size of stored and deleted data at which a prefix is exhausted.
     #[must_use]
     pub const fn max_total_bytes(self) -> u64 {

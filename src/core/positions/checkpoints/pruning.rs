@@ -1,13 +1,17 @@
 //! Thins out and deletes old checkpoints, and raises the horizon.
+//!
+//! The horizon never passes what a member lacks, and it stands still while a member is absent. So
+//! the deletions that a late edit can meet are still there when it arrives (invariant 46).
 
 use std::{
     collections::BTreeSet,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use grapevine_cluster::MemberList;
+use grapevine_cluster::{Absence, MemberList, MemberListError, MemberListSnapshot};
 use grapevine_model::{
-    Checkpoint, CheckpointRetention, EntityId, Horizon, LeafId, Origin, remove_checkpoint,
+    Checkpoint, CheckpointRetention, Cut, EntityId, Horizon, LeafId, Origin, PartitionId,
+    remove_checkpoint,
 };
 use grapevine_store::{Edit, Snapshot, State, StoreError, WriteMode, run_blocking};
 
@@ -19,14 +23,10 @@ impl Checkpoints {
     /// of an incarnation, and the horizon, are handled only by the node for which `is_chosen`
     /// returns true.
     pub async fn prune(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
-        let CutView {
-            snapshot,
-            state,
-            number,
-            ..
-        } = self.positions.view();
-        let retention = self.effective_retention(&state);
-        let version = [snapshot.commit_number(), number, retention.position_ttl_ms];
+        let view = self.positions.view();
+        let retention = self.effective_retention(&view.state);
+        let commit = view.snapshot.commit_number();
+        let version = [commit, view.number, retention.position_ttl_ms];
         let now_ms = self.clock.unix_ms();
         let mut idle = self.idle.lock().await;
         if idle.is_some_and(|(idle_version, until_ms)| idle_version == version && now_ms < until_ms)
@@ -34,30 +34,19 @@ impl Checkpoints {
             return Ok(());
         }
         // A scoped leaf shares its checkpoints with no other node.
-        let is_scoped = self.store.identity().is_scoped();
-        let is_chosen = |key: &str| is_scoped || is_chosen(key);
-        let mut members = MemberList::new(self.store.clone()).read()?.incarnations();
-        members.retain(|id| {
-            Some(*id) == self.store.replica() || !(is_scoped || LeafId::is_scoped(*id))
-        });
-        let members: BTreeSet<_> = members.into_iter().map(Origin::from).collect();
+        let is_chosen = |key: &str| self.store.identity().is_scoped() || is_chosen(key);
         if retention != self.tombstone_retention.checkpoints {
             tracing::warn!(
                 max_bytes = self.tombstone_retention.max_bytes,
                 "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
             );
         }
-        let positions = Arc::clone(&self.positions);
-        let rows = Arc::clone(&snapshot);
-        let task = run_blocking(move || {
-            let before = positions.horizon(&rows)?;
-            let ours = positions.reader().writes(&state).clone();
-            let plan = PrunePlan::new(&*rows, (&ours, &before), retention, &members, now_ms)?;
-            Ok((plan, before))
-        });
-        let (plan, before) = task.await.unwrap_or(Err(StoreError::Closed))?;
+        let list = MemberList::new(self.store.clone()).read()?;
+        let (plan, before) = self.plan(&view, &list).await?;
         let has_work = !plan.obsolete.is_empty() || plan.horizon.is_some();
         *idle = (!has_work).then_some((version, plan.next_ms.unwrap_or(u64::MAX)));
+        self.held_cut
+            .send_replace(plan.held.map(|held| Arc::new(held.due.cut)));
         let is_ours = |id: &EntityId| {
             // The node that raises the horizon also deletes the preimages.
             let origin = Checkpoint::read_key(id.key()).map(|(origin, _)| origin);
@@ -69,10 +58,98 @@ impl Checkpoints {
         }
         if let Some(horizon) = plan.horizon
             && is_chosen(Horizon::KEYS[0])
+            && self.scoped_leaves_have(&horizon.cut, &view.state, &list)
         {
-            self.raise(&snapshot, &before, &horizon).await?;
+            self.raise(&view.snapshot, &before, &horizon).await?;
         }
         Ok(())
+    }
+
+    /// While the horizon stands still for absent members, returns the cut that it would have
+    /// without them, as of the last pruning.
+    #[must_use]
+    pub fn held_cut(&self) -> Option<Arc<Cut>> {
+        self.held_cut.borrow().clone()
+    }
+
+    /// Frees some of the space that the hold takes. It raises the horizon as far as that harms no
+    /// absent member. If the horizon is there already, it ends the hold of the member that left
+    /// first.
+    pub async fn relieve_hold(&self) -> Result<(), StoreError> {
+        let mut idle = self.idle.lock().await;
+        // The next pruning finds out what is still held.
+        *idle = None;
+        self.held_cut.send_replace(None);
+        let view = self.positions.view();
+        let member_list = MemberList::new(self.store.clone());
+        let list = member_list.read()?;
+        let (plan, before) = self.plan(&view, &list).await?;
+        let Some((held, (_, first))) = plan.held.zip(member_list.holds(&list).pop_first()) else {
+            return Ok(());
+        };
+        if let Some(horizon) = held.harmless
+            && self.scoped_leaves_have(&horizon.cut, &view.state, &list)
+        {
+            return self.raise(&view.snapshot, &before, &horizon).await;
+        }
+        let absence = Absence {
+            is_held: false,
+            ..list.absent[&first].clone()
+        };
+        tracing::warn!(
+            name = absence.member.name,
+            "the deletions that stay for an absent member take too much space; its hold ends"
+        );
+        match member_list.set_absence(first, &absence).await {
+            Err(MemberListError::Store(error)) => Err(error),
+            Err(_) => Err(StoreError::Closed),
+            Ok(()) => Ok(()),
+        }
+    }
+
+    /// Returns what to do now, and the horizon before that.
+    async fn plan(
+        &self,
+        view: &CutView,
+        list: &MemberListSnapshot,
+    ) -> Result<(PrunePlan, Arc<Horizon>), StoreError> {
+        let is_scoped = self.store.identity().is_scoped();
+        let mut members = list.incarnations();
+        members.retain(|id| {
+            Some(*id) == self.store.replica() || !(is_scoped || LeafId::is_scoped(*id))
+        });
+        let members: BTreeSet<_> = members.into_iter().map(Origin::from).collect();
+        // A scoped leaf has a horizon of its own, and no member rejoins from it.
+        let holds = MemberList::new(self.store.clone()).holds(list).into_iter();
+        let holds: BTreeSet<u64> = holds.filter(|_| !is_scoped).map(|(ms, _)| ms).collect();
+        let retention = self.effective_retention(&view.state);
+        let now_ms = self.clock.unix_ms();
+        let positions = Arc::clone(&self.positions);
+        let rows = Arc::clone(&view.snapshot);
+        let state = view.state.clone();
+        let task = run_blocking(move || {
+            let before = positions.horizon(&rows)?;
+            let ours = positions.reader().writes(&state).clone();
+            let writes = (&ours, &*before);
+            let plan = PrunePlan::new(&*rows, writes, retention, &members, &holds, now_ms)?;
+            Ok((plan, before))
+        });
+        task.await.unwrap_or(Err(StoreError::Closed))
+    }
+
+    /// Returns true if the scoped leaves have the deletions in `cut` that concern them. Their
+    /// checkpoints reach no hub, so only stability can show that.
+    fn scoped_leaves_have(&self, cut: &Cut, state: &State, list: &MemberListSnapshot) -> bool {
+        let has_scoped_leaves = list.incarnations().into_iter().any(LeafId::is_scoped)
+            && !self.store.identity().is_scoped();
+        let Some(stable) = self.stable.get().filter(|_| has_scoped_leaves) else {
+            return true;
+        };
+        let stable = stable.borrow();
+        PartitionId::user_partitions().all(|id| {
+            state.partition(id).remembered == 0
+                || (stable.get(&id)).is_some_and(|stable| stable.includes(cut.vector(id)))
+        })
     }
 
     /// How long a position is valid, and how long a repeated offline edit is recognized, in

@@ -6,11 +6,12 @@
 use std::{collections::BTreeMap, fmt::Debug};
 
 use grapevine_cluster::calls::{Call, Handler};
-use grapevine_data::ServiceError;
+use grapevine_data::{QuotaLimits, ServiceError};
 use grapevine_model::{EntityId, PartitionSet};
-use grapevine_store::visit_deletions;
+use grapevine_store::{StoreError, visit_deletions};
 use serde::{Deserialize, Serialize};
 
+use super::prefixes::UserPrefixes;
 use crate::{QuotaUsage, Quotas, ServiceCall};
 
 /// Admins and backends can write under a prefix beyond its limits. So its deletions count again
@@ -68,6 +69,34 @@ impl Handler<DeletionsCall> for Quotas {
                 Ok(shared_bytes)
             })
             .await
+    }
+}
+
+/// The allowances for remembered deletions of all prefixes with a quota.
+pub struct Allowances {
+    prefixes: UserPrefixes,
+    defaults: QuotaLimits,
+}
+
+impl Allowances {
+    /// Returns the prefixes for which an entity counts, each with its allowance in bytes.
+    pub fn for_entity<'a>(&'a self, id: &'a EntityId) -> impl Iterator<Item = (String, u64)> {
+        let prefixes = self.prefixes.matches(id.collection(), id.key());
+        prefixes.into_iter().filter_map(|prefix| {
+            let custom = self.prefixes.overrides.bytes.get(&*prefix).copied();
+            let limits = self.defaults.for_prefix(custom)?;
+            Some((prefix.into_owned(), limits.max_deletion_bytes()))
+        })
+    }
+}
+
+impl Quotas {
+    /// Reads the allowances.
+    pub async fn allowances(&self) -> Result<Allowances, StoreError> {
+        Ok(Allowances {
+            prefixes: self.user_prefixes(&self.templates).await?,
+            defaults: self.defaults,
+        })
     }
 }
 

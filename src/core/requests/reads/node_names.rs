@@ -2,12 +2,9 @@
 
 use std::{collections::BTreeMap, fmt::Debug};
 
-use grapevine_cluster::Member;
+use grapevine_cluster::{Member, MemberList};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_data::{Caller, ServiceError};
-use grapevine_model::LeafId;
-use grapevine_store::has_store_mark;
-use uuid::Uuid;
 
 use crate::LocalNode;
 
@@ -15,7 +12,7 @@ use crate::LocalNode;
 #[derive(Debug, Default)]
 pub struct NodeNames {
     current: BTreeMap<ReplicaId, String>,
-    stores: BTreeMap<Uuid, Member>,
+    stores: Vec<Member>,
 }
 
 impl NodeNames {
@@ -23,14 +20,8 @@ impl NodeNames {
     #[must_use]
     pub fn get(&self, replica: ReplicaId) -> Option<String> {
         let name = self.current.get(&replica).or_else(|| {
-            let mut members = self.stores.values();
-            let member = members.find(|member| {
-                if LeafId::is_leaf(replica) {
-                    LeafId::new(&member.name).owns(replica)
-                } else {
-                    has_store_mark(replica, member.store_id)
-                }
-            })?;
+            let mut members = self.stores.iter().rev();
+            let member = members.find(|member| member.has_incarnation(replica))?;
             Some(&member.name)
         });
         name.cloned()
@@ -47,7 +38,10 @@ impl NodeNames {
             .collect();
         let here = local.cluster.node();
         current.extend(here.replica.map(|replica| (replica, here.name)));
-        let stores = local.member_entries().await?;
+        let member_list = MemberList::new(local.store.clone());
+        let list = local.long_read(move || Ok(member_list.read()?)).await?;
+        let stores = list.into_members_and_absent().map(|(_, member)| member);
+        let stores = stores.collect();
         Ok(Self { current, stores })
     }
 }

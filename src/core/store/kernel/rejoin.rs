@@ -112,7 +112,7 @@ impl WriteBatch<'_> {
                 }
                 RewriteKind::Rejoin { now } => {
                     let min_time = comparison.min_time(&id, rewrite.time, now);
-                    comparison.merge_entity(&mut entity, &mut allocator, min_time)?;
+                    comparison.merge_entity(&id, &mut entity, &mut allocator, min_time)?;
                 }
             }
             if entity != stored.entity {
@@ -149,6 +149,7 @@ impl Comparison<'_> {
 
     fn merge_entity(
         &self,
+        id: &EntityId,
         entity: &mut Entity,
         allocator: &mut DotAllocator,
         min_time: Timestamp,
@@ -157,13 +158,24 @@ impl Comparison<'_> {
         let ours = self.ours;
         let includes_our_side = rejoin.rewrites_others
             || (rejoin.returning && is_gone_here(entity, &self.theirs, &ours.vector));
-        self.drop_collected(entity);
-        let their_side = Side {
-            has_seen: &|key, cell| self.is_theirs(key, cell),
-            collected: &rejoin.frontier.vector,
+        let collected = &rejoin.frontier.vector;
+        let is_collected = self.theirs.is_empty() && !collected.is_empty();
+        let once_had = Side {
+            has_seen: &|_, cell| rejoin.vector.covers(cell.dot),
+            collected,
             min_time,
         };
-        their_side.prepare_unseen_edits(entity, allocator)?;
+        let is_revived = is_collected
+            && id.collection().is_of_users()
+            && once_had.revive_collected_map(entity, allocator)?;
+        self.drop_collected(entity);
+        if !is_revived {
+            let their_side = Side {
+                has_seen: &|key, cell| self.is_theirs(key, cell),
+                ..once_had
+            };
+            their_side.prepare_unseen_edits(entity, allocator)?;
+        }
         if includes_our_side {
             let our_side = Side {
                 has_seen: &|_, cell| ours.vector.covers(cell.dot),

@@ -7,7 +7,7 @@
 //! | that node has | another node may have | so the rejoin |
 //! |---|---|---|
 //! | collected a tombstone | the tombstone | raises the time of an older edit above it |
-//! | collected a removed map | its fields | clears them |
+//! | collected a removed map | its fields | clears them, and writes its own copy again |
 //! | a tombstone that hides the edit | collected it | writes the tombstone again |
 //! | a removed map, which the edit revives | collected it | writes the map again |
 //!
@@ -59,6 +59,33 @@ impl Side<'_> {
             entity.merge_cell(clearing);
         }
         Ok(())
+    }
+
+    /// This side has collected a removed map. If an unseen edit revives it, this writes all its
+    /// fields again from our copy, as if the removal were still there. Returns false if there is
+    /// nothing to bring back.
+    pub(super) fn revive_collected_map(
+        &self,
+        entity: &mut Entity,
+        allocator: &mut DotAllocator,
+    ) -> Result<bool, StoreError> {
+        let old = entity
+            .cells()
+            .filter(|(key, cell)| (self.has_seen)(key, cell));
+        let mut removed: CausalContext = old.map(|(_, cell)| cell.dot).collect();
+        if removed.is_empty() || !is_lww_map(entity) {
+            return Ok(false);
+        }
+        removed.merge(&entity.removed());
+        if values_outside(entity, &removed).is_empty() {
+            return Ok(false);
+        }
+        add_removal(entity, &removed, allocator)?;
+        self.rewrite_removed_map(entity, allocator)?;
+        // No collected cell can win after this clearing, so all fields keep their times.
+        let clearing = LwwMapView::new(entity).clearing(self.collected, allocator.next_dot()?);
+        entity.merge_cell(clearing);
+        Ok(true)
     }
 
     /// Raises the unseen edits that win their field, but could lose to a collected cell.
@@ -126,13 +153,22 @@ impl Side<'_> {
             }
         }
         if is_revived {
-            for mut removal in LwwMapView::new(entity).remove(allocator.next_dot()?) {
-                removal.cell.value = Value::Dots(removed.clone());
-                entity.merge_cell(removal);
-            }
+            add_removal(entity, &removed, allocator)?;
         }
         Ok(())
     }
+}
+
+fn add_removal(
+    entity: &mut Entity,
+    removed: &CausalContext,
+    allocator: &mut DotAllocator,
+) -> Result<(), StoreError> {
+    for mut removal in LwwMapView::new(entity).remove(allocator.next_dot()?) {
+        removal.cell.value = Value::Dots(removed.clone());
+        entity.merge_cell(removal);
+    }
+    Ok(())
 }
 
 /// Returns the dots of the values that `removed` does not cover.

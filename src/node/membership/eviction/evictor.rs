@@ -1,7 +1,8 @@
 //! Evicts silent members, and clears the evictions of this node when it has rejoined.
 //!
-//! Only a hub that has reached most hubs for a while evicts by timer (invariant 37). With a layout,
-//! silence evicts nobody, because the silent member may have the last copy of a partition.
+//! Only a hub that has reached most hubs for a while evicts by timer (invariant 37). The member is
+//! then *absent*, until it returns or an operator forgets it (invariant 46). With a layout, silence
+//! evicts nobody, because the silent member may have the last copy of a partition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,10 +10,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_cluster::{Eviction, MAX_EVICTIONS, Member, MemberListError, registry::Registry};
+use grapevine_cluster::{
+    Absence, Eviction, MAX_EVICTIONS, Member, MemberListError, registry::Registry,
+};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LeafId, PartitionId};
 use grapevine_sync::engine::{AbsenceTracker, LastContact, LocalProgress, Quorum};
+use grapevine_telemetry::metrics::to_f64;
+use grapevine_util::clock::WallClock;
 use uuid::Uuid;
 
 use super::{
@@ -32,6 +37,9 @@ const MAX_ROUND_TIME: Duration = Duration::from_secs(5);
 
 /// The last contacts with all members are read this often in a grace period.
 const CONTACT_READS_PER_GRACE_PERIOD: u32 = 10;
+
+/// Maximum number of absent members. The timer forgets further ones.
+const MAX_ABSENT: usize = 4_096;
 
 /// The members in one round of the membership.
 #[derive(Clone, Copy)]
@@ -100,16 +108,56 @@ impl Evictor {
             if !quorum.has_majority() {
                 status.overdue = self.overdue(members);
             }
+            for (_, absence) in members.known.still_absent() {
+                let names = if absence.is_held {
+                    &mut status.held
+                } else {
+                    &mut status.unheld
+                };
+                names.insert(absence.member.name.clone());
+            }
         }
         self.node.eviction_status.send_replace(status);
         for replica in due {
-            let name = members.name(replica);
-            tracing::warn!(%replica, name, "forgetting a member that was silent, or acknowledged no write, for too long");
-            self.node.member_list.evict(replica).await?;
+            self.evict_silent(members, replica).await?;
         }
         self.evict_replaced(members).await?;
         self.clear_evictions(members).await?;
         self.revoke_late_joins().await
+    }
+
+    async fn evict_silent(
+        &self,
+        members: RoundMembers<'_>,
+        replica: ReplicaId,
+    ) -> Result<(), MemberListError> {
+        let name = members.name(replica);
+        tracing::warn!(%replica, name, "evicting a member that was silent, or acknowledged no write, for too long");
+        let member = members.known.member_list.get(&replica);
+        let has_space = members.known.absent.len() < MAX_ABSENT;
+        let Some(member) = member.filter(|member| !member.ephemeral && has_space) else {
+            return self.node.member_list.evict(replica).await;
+        };
+        let absence = Absence {
+            member: member.clone(),
+            last_contact_ms: self.last_contact_ms(replica),
+            is_held: true,
+        };
+        self.node.member_list.set_absence(replica, &absence).await
+    }
+
+    /// The silence lacks the time in which this node was off. So the time of the member's last
+    /// report or bundle is better, if this node still has one.
+    fn last_contact_ms(&self, replica: ReplicaId) -> u64 {
+        let silence = self.absence.silences().get(&replica);
+        let silent_ms = silence.map_or(0, |silence| silence.total.as_millis());
+        let now_ms = self.node.store.confirmed_clock().unix_ms();
+        let latest_ms = now_ms.saturating_sub(silent_ms.try_into().unwrap_or(u64::MAX));
+        let reported_ms = self.contacts.get(&replica).and_then(|contact| {
+            let exported_ms = contact.bundle.map(|bundle| bundle.exported_unix_ms);
+            contact.reported_unix_ms.max(exported_ms)
+        });
+        reported_ms.map_or(latest_ms, |ms| ms.min(latest_ms))
     }
 
     /// This needs no majority, because it completes the command of an admin.
@@ -136,6 +184,15 @@ impl Evictor {
 
     fn max_offline(&self) -> Duration {
         Duration::from_secs(self.node.config.max_offline_s)
+    }
+
+    /// A silent member stops all garbage collection. So when deletions exceed
+    /// `remember_deletions_mib`, its time shrinks in the same proportion as theirs.
+    fn max_offline_within_space(&self) -> Duration {
+        let checkpoints = &self.node.checkpoints;
+        let retention = checkpoints.effective_retention(self.node.store.snapshot().state());
+        let share = to_f64(retention.position_ttl_ms) / to_f64(checkpoints.position_ttl_ms());
+        self.max_offline().mul_f64(share).max(self.grace_period())
     }
 
     /// Records which members are alive, and what reports and bundles show of the others.
@@ -186,8 +243,9 @@ impl Evictor {
         if self.majority_time < self.grace_period() || self.node.member_list.has_layout() {
             return BTreeSet::new();
         }
+        let max_offline = self.max_offline_within_space();
         let silent = self.absence.absent().filter(|(replica, silence)| {
-            silence.evicts(self.max_offline(), members.is_ephemeral(*replica))
+            silence.evicts(max_offline, members.is_ephemeral(*replica))
         });
         let mut due: BTreeSet<_> = silent.map(|(replica, _)| replica).collect();
         // Most hubs wait for a node that has gone. Once it is evicted too, one of them goes first.
@@ -208,37 +266,51 @@ impl Evictor {
         silent.map(|(replica, _)| members.name(replica)).collect()
     }
 
-    /// Evicts a member that had the name and the address of this node. That needs no majority,
+    /// Forgets a member that had the name and the address of this node. That needs no majority,
     /// because the member cannot be running at that address.
     async fn evict_replaced(&self, members: RoundMembers<'_>) -> Result<(), MemberListError> {
         let known = members.known;
-        for (replica, silence) in self.absence.silences() {
-            let member = known.member_list.get(replica);
-            if silence.total >= REPLACED_AFTER
-                && member.is_some_and(|member| known.replaces(members.ourselves, member))
-            {
-                tracing::warn!(%replica, "this node replaces another store that had the same name and address");
-                self.node.member_list.evict(*replica).await?;
-            }
+        let silences = self.absence.silences().iter();
+        let silent = silences
+            .filter(|(_, silence)| silence.total >= REPLACED_AFTER)
+            .filter_map(|(replica, _)| known.member_list.get_key_value(replica));
+        let absent = known.still_absent();
+        let absent = absent.map(|(replica, absence)| (replica, &absence.member));
+        let replaced: Vec<ReplicaId> = silent
+            .chain(absent)
+            .filter(|(_, member)| known.replaces(members.ourselves, member))
+            .map(|(replica, _)| *replica)
+            .collect();
+        for replica in replaced {
+            tracing::warn!(%replica, "this node replaces another store that had the same name and address");
+            self.node.member_list.evict(replica).await?;
         }
         Ok(())
     }
 
-    /// Deletes the eviction records of this node once it has rejoined, and the oldest records
-    /// beyond [`MAX_EVICTIONS`].
+    /// Deletes the eviction records of this node once it has rejoined, and the oldest records of
+    /// forgotten members beyond [`MAX_EVICTIONS`].
     async fn clear_evictions(&self, members: RoundMembers<'_>) -> Result<(), MemberListError> {
         let evictions = &members.known.evictions;
         let returned = self.node.driver.gc.returned();
         for eviction in evictions {
             if eviction.store == members.ourselves.store_id && returned.contains(&eviction.id()) {
                 let by = eviction.by;
-                tracing::info!(%by, "this node was forgotten and has rejoined");
+                tracing::info!(%by, "this node was evicted and has rejoined");
                 self.node.member_list.clear(*eviction).await?;
             }
         }
-        if !members.ourselves.is_leaf {
-            let too_many = evictions.len().saturating_sub(MAX_EVICTIONS);
-            for eviction in evictions.iter().take(too_many) {
+        if members.ourselves.is_leaf || evictions.len() <= MAX_EVICTIONS {
+            return Ok(());
+        }
+        let absent = members.known.absent.values();
+        let absent: BTreeSet<Uuid> = absent.map(|absence| absence.member.store_id).collect();
+        let stores = evictions.iter().rev().map(|eviction| eviction.store);
+        let forgotten = stores.filter(|store| !absent.contains(store));
+        // All records of a store go together, because an earlier one may call it absent.
+        let oldest: BTreeSet<Uuid> = forgotten.skip(MAX_EVICTIONS).collect();
+        for eviction in evictions {
+            if oldest.contains(&eviction.store) {
                 self.node.member_list.clear(*eviction).await?;
             }
         }

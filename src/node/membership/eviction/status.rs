@@ -2,16 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_cluster::name_list;
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 
 /// Maximum number of members that a warning names.
 const MAX_NAMES: usize = 10;
+/// Maximum number of members that a metric names for each state.
+const MAX_LABELS: usize = 100;
 
 /// The result of the evictor's last round.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EvictionStatus {
     /// The names of the members that this node would evict if it reached most hubs.
     pub(crate) overdue: BTreeSet<String>,
+    /// At a hub, the names of the absent members for which the horizon stands still.
+    pub(crate) held: BTreeSet<String>,
+    /// At a hub, the names of the absent members whose hold has ended.
+    pub(crate) unheld: BTreeSet<String>,
     /// Set while this node is evicted.
     pub(crate) rejoin: Option<RejoinStatus>,
 }
@@ -46,7 +53,23 @@ impl EvictionStatus {
                 forget_command(&self.overdue)
             )
         });
-        rejoin.into_iter().chain(overdue).collect()
+        let held = (!self.held.is_empty()).then(|| {
+            format!(
+                "absent: {}; the cluster keeps its deletions for them while it has space; if they \
+                 are lost, run `{}`",
+                name_list(&Vec::from_iter(self.held.iter().map(String::as_str))),
+                forget_command(&self.held)
+            )
+        });
+        let unheld = (!self.unheld.is_empty()).then(|| {
+            format!(
+                "absent, and the hold has ended: {}; the cluster had no space to keep its deletions \
+                 for them, so a key that they have written can come back when they return",
+                name_list(&Vec::from_iter(self.unheld.iter().map(String::as_str)))
+            )
+        });
+        let warnings = [rejoin, overdue, unheld, held];
+        warnings.into_iter().flatten().collect()
     }
 
     pub(crate) fn export(&self, out: &mut Exposition) {
@@ -57,6 +80,18 @@ impl EvictionStatus {
             help,
             to_f64(self.overdue.len()),
         );
+        let holds = [("active", &self.held), ("ended", &self.unheld)];
+        let absent = holds.into_iter().flat_map(|(hold, names)| {
+            let labels =
+                move |name: &String| vec![("peer", name.clone()), ("hold", hold.to_owned())];
+            names
+                .iter()
+                .take(MAX_LABELS)
+                .map(move |name| (labels(name), 1.0))
+        });
+        let help =
+            "1 for each absent member; the cluster keeps deletions for it while its hold is active";
+        out.gauges("grapevine_peer_absent", help, absent);
         let help = "1 if this node was evicted and has not rejoined yet";
         out.flag("grapevine_evicted", help, self.rejoin.is_some());
     }

@@ -1,4 +1,4 @@
-use grapevine_cluster::{Member, MemberList};
+use grapevine_cluster::{Absence, Member, MemberList};
 use grapevine_crdt::raw::{Entity, GenerationId, PnCounterView, Seq, SharedLifetimes, Timestamp};
 use grapevine_model::{Collection, EntityId, FeatureSet, kv, set};
 use grapevine_store::{StoreOptions, WriteMode, family_size};
@@ -67,8 +67,9 @@ impl Fixture {
         }
     }
 
-    /// Evicts the incarnation of the store, as if it belonged to another node.
-    async fn evict_writer(&self) {
+    /// Evicts the incarnation of the store, as if it belonged to another node. With `is_held`, it is
+    /// absent, and otherwise forgotten.
+    async fn evict_writer(&self, is_held: Option<bool>) {
         let member = Member {
             name: "ship".to_owned(),
             http: String::new(),
@@ -84,7 +85,18 @@ impl Fixture {
         };
         let list = MemberList::new(self.expiry.store.clone());
         let replica = list.enter(&member).await.expect("the entry is written");
-        list.evict(replica).await.expect("the eviction is written");
+        let evicted = match is_held {
+            Some(is_held) => {
+                let absence = Absence {
+                    member,
+                    last_contact_ms: 0,
+                    is_held,
+                };
+                list.set_absence(replica, &absence).await
+            }
+            None => list.evict(replica).await,
+        };
+        evicted.expect("the eviction is written");
     }
 
     /// Writes to a key, and returns its entity.
@@ -187,7 +199,7 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
             .add("", 7)
             .finish(),
     );
-    fixture.evict_writer().await;
+    fixture.evict_writer(None).await;
     // The deletion is long past on every clock.
     let delete = |edit: &Edit<'_>| {
         OrMapView::new(edit.entity)
@@ -217,6 +229,40 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
     fixture.acknowledge();
     fixture.assert_round_leaves_out(OLD_KEYS, 0).await;
     assert!(!fixture.write(number, |_| Vec::new()).await.is_visible());
+    fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn an_absent_member_keeps_all_that_it_knew_during_its_hold_and_its_baselines_after_it() {
+    let number = 1_000;
+    let mut fixture = Fixture::new(u64::MAX).await;
+    fixture.expiry.remember_deletions_ms = 1_000;
+    let count_and_delete: [fn(&Edit<'_>) -> Vec<FieldCell>; 2] = [
+        |edit| {
+            let map = OrMapView::new(edit.entity);
+            map.write(edit.dot, edit.time, 0).add("", 100).finish()
+        },
+        |edit| {
+            let long_ago = Timestamp::from_unix_ms(1);
+            let map = OrMapView::new(edit.entity);
+            map.write(edit.dot, long_ago, 0).clear().finish()
+        },
+    ];
+    for cells in count_and_delete {
+        fixture.write(number, cells).await;
+    }
+    for (is_held, removed, has_baseline) in [
+        (Some(true), 0, true),
+        (Some(false), OLD_KEYS, true),
+        (None, OLD_KEYS, false),
+    ] {
+        fixture.evict_writer(is_held).await;
+        fixture.expiry.round().await.expect("the round succeeds");
+        fixture.acknowledge();
+        fixture.assert_round_leaves_out(removed, 0).await;
+        let entity = fixture.write(number, |_| Vec::new()).await;
+        assert_eq!(entity.is_visible(), has_baseline, "{is_held:?}");
+    }
     fixture.expiry.store.close().await;
 }
 

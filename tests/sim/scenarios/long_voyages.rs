@@ -1,0 +1,72 @@
+//! Random runs in which a ship is away for 45, 100 or 400 days (invariant 46). The others evict it
+//! and collect garbage, and every node crashes and restarts meanwhile.
+//!
+//! A simulated month is the time for which deletions are remembered.
+
+use crate::{
+    random::{assert_seeds_pass, heal_and_compare},
+    world::{World, fault::Fault, positions::RETENTION},
+};
+
+const MONTH_MS: u64 = RETENTION.position_ttl_ms;
+/// The time before the ship leaves.
+const HARBOUR_MS: u64 = 2 * MONTH_MS;
+
+/// Runs a voyage, and returns the world at the return of the ship.
+fn voyage(seed: u64, fault: Option<Fault>) -> World {
+    let days = [45, 100, 400][usize::try_from(seed % 3).expect("a small number")];
+    let return_ms = HARBOUR_MS + days * MONTH_MS / 30;
+    let mut world = World::new(seed, None, fault);
+    world.settings.disturbs = false;
+    world.settings.chaos_ms = return_ms;
+    // A long run has no more writes than a short one, so that many deletions stay the last word.
+    world.settings.write_period_ms *= return_ms / MONTH_MS;
+    world.start();
+    while world.step(HARBOUR_MS) {}
+    // No other node depends on the last one for its links.
+    let ship = world.nodes.len() - 1;
+    world.network.away = Some(ship);
+    world.last_contact_ms = Some(world.true_ms());
+    let store = world.nodes[ship].store;
+    for day_ms in (HARBOUR_MS + MONTH_MS..return_ms).step_by(500) {
+        while world.step(day_ms) {}
+        for (incarnation, listed) in world.members(0) {
+            if listed == store {
+                world.evict_entry(0, incarnation, store);
+            }
+        }
+    }
+    while world.step(return_ms) {}
+    world.network.away = None;
+    world
+}
+
+fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
+    let mut world = voyage(seed, fault);
+    let took_ms = heal_and_compare(&mut world)?;
+    if !world.disturbed {
+        world.compare_with_client_writes()?;
+    }
+    Ok(took_ms)
+}
+
+#[test]
+fn a_long_absence_changes_no_result() {
+    assert_seeds_pass(|seed| run_with(seed, None), "a_long_absence");
+}
+
+#[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
+fn nodes_agree_and_count_right_after_the_hold_has_ended() {
+    let run = |seed| heal_and_compare(&mut voyage(seed, Some(Fault::HoldsNothing)));
+    assert_seeds_pass(run, "after_the_hold");
+}
+
+#[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
+fn the_check_finds_a_horizon_that_rises_while_a_member_is_absent() {
+    let fault = Fault::HoldsNothing;
+    fault.assert_found(|seed| {
+        run_with(seed, Some(fault)).is_err_and(|text| text.contains("without timers"))
+    });
+}
