@@ -383,7 +383,8 @@ impl Wait {
 fn convergence_text(convergence: &Convergence) -> String {
     let disagreeing = &convergence.disagreeing;
     let uncompared = &convergence.uncompared;
-    let live = if uncompared.is_empty() { "" } else { "live " };
+    let is_everybody = uncompared.is_empty() && convergence.absent.is_empty();
+    let live = if is_everybody { "" } else { "live " };
     let mut parts = Vec::new();
     if convergence.converged {
         parts.push(format!("all {live}members have all earlier writes"));
@@ -396,6 +397,7 @@ fn convergence_text(convergence: &Convergence) -> String {
     };
     list(disagreeing, "do not have the same data yet");
     list(uncompared, "are not alive and could not be compared");
+    list(&convergence.absent, "are absent and were left out");
     parts.join("; ")
 }
 

@@ -88,7 +88,10 @@ async fn convergence_names_the_members_that_do_not_agree() {
     let server = TestNode::start_api().await;
     set_members(&server, vec![member("alpha", true)]);
     let agreed = expect(server.get("/v1/cluster/convergence").await, 200).await;
-    assert_eq!(agreed, json!({"converged": true, "uncompared": []}));
+    assert_eq!(
+        agreed,
+        json!({"converged": true, "uncompared": [], "absent": []})
+    );
     set_members(&server, vec![member("alpha", true), member("beta", false)]);
     let problem = server.get("/v1/cluster/convergence?wait=500ms").await;
     let problem = expect_problem(problem, 504, None).await;

@@ -136,7 +136,8 @@ fn problem(member: &Member) -> Option<String> {
         let time = member
             .last_heard_ms
             .map(|ms| format!(" for {}", duration(ms)));
-        return Some(format!("away{}", time.unwrap_or_default()));
+        let state = member.absence.as_ref().map_or("away", |_| "absent");
+        return Some(format!("{state}{}", time.unwrap_or_default()));
     }
     bad_condition(member)
         .or_else(|| {

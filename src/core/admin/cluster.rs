@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc, time::Duration};
 
 use derive_more::Constructor;
 use grapevine_api::{
-    Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LeafScope, Member, Namesakes,
-    NodeStatus, RefusedPeer, Route,
+    Absence, Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LeafScope, Member,
+    Namesakes, NodeStatus, RefusedPeer, Route,
 };
 use grapevine_cluster as cluster;
 use grapevine_cluster::{ClusterControl, ForgetError, GcProgress, LeaveError, MemberStatus};
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::invitation_terms::scope_info;
 
-/// How often a request that waits for convergence looks whether absent members are back.
+/// How often a request that waits for convergence looks whether silent members are back.
 const ABSENCE_PERIOD: Duration = Duration::from_millis(100);
 /// The same at a leaf, which has to ask its hub.
 const LEAF_ABSENCE_PERIOD: Duration = Duration::from_secs(2);
@@ -37,6 +37,8 @@ pub struct Convergence {
     pub disagreeing: Vec<Member>,
     /// Members that are not alive.
     pub uncompared: Vec<Member>,
+    /// Members that the timer has evicted. Nobody waits for them.
+    pub absent: Vec<Member>,
 }
 
 /// Maximum number of damaged entities that the status names.
@@ -94,7 +96,7 @@ impl ClusterAdmin {
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
             divergences: divergences.collect(),
-            members: self.to_members(members),
+            members: [self.to_members(members), self.absent_members().await].concat(),
             alarms: Alarms {
                 damaged: health.alarms.damaged,
                 divergences: health.alarms.divergences,
@@ -168,7 +170,7 @@ impl ClusterAdmin {
                         if Instant::now() >= until {
                             return Ok(convergence);
                         }
-                        if self.absent_members().await.is_empty() {
+                        if self.silent_members().await.is_empty() {
                             break;
                         }
                     }
@@ -180,7 +182,7 @@ impl ClusterAdmin {
     fn compare(&self, until: Instant) -> BoxFuture<'_, Result<Convergence, ServiceError>> {
         Box::pin(async move {
             // A member that comes or goes during the comparison may have had no part in it.
-            let mut absent = self.absent_members().await;
+            let mut silent = self.silent_members().await;
             let corrections = self.idempotency.corrections();
             let mut converged = self.cluster.converged(until - Instant::now()).await;
             // The nodes may have agreed on a sum that still has a request twice.
@@ -199,13 +201,14 @@ impl ClusterAdmin {
                     self.cluster.unmet().unwrap_or_else(just_met),
                 ));
             }
-            absent.extend(self.absent_members().await);
+            silent.extend(self.silent_members().await);
             let disagreeing = converged.err().unwrap_or_default();
-            let mut uncompared = self.to_members(absent.into_values());
+            let mut uncompared = self.to_members(silent.into_values());
             uncompared.sort_by(|one, other| one.name.cmp(&other.name));
             Ok(Convergence {
                 disagreeing: self.to_members(disagreeing),
                 uncompared,
+                absent: self.absent_members().await,
             })
         })
     }
@@ -219,10 +222,24 @@ impl ClusterAdmin {
         members.into_iter().map(with_scope).collect()
     }
 
-    async fn absent_members(&self) -> BTreeMap<ReplicaId, MemberStatus> {
+    async fn silent_members(&self) -> BTreeMap<ReplicaId, MemberStatus> {
         let members = self.cluster.members().await.into_iter();
-        let absent = members.filter(|member| !member.alive);
-        absent.map(|member| (member.replica, member)).collect()
+        let silent = members.filter(|member| !member.alive);
+        silent.map(|member| (member.replica, member)).collect()
+    }
+
+    async fn absent_members(&self) -> Vec<Member> {
+        let (statuses, absences): (Vec<_>, Vec<_>) =
+            self.cluster.absent_members().await.into_iter().unzip();
+        let mut members = self.to_members(statuses);
+        for (member, absence) in members.iter_mut().zip(absences) {
+            member.absence = Some(Absence {
+                last_contact: rfc3339(Timestamp::from_unix_ms(absence.last_contact_ms)),
+                held: absence.is_held,
+            });
+        }
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        members
     }
 
     /// Removes a member that will not come back.
@@ -237,8 +254,8 @@ impl ClusterAdmin {
         let id = id.map_err(ServiceError::internal)?;
         let audited = caller.audit().begin(Role::Admin, "members forget");
         let audited = audited.with_entity(&id);
-        let mut members = self.cluster.known_members().await.into_iter();
-        let hub = members.find(|member| member.replica == replica && !member.leaf);
+        let entries = self.local.members_and_absent().await?;
+        let hub = entries.get(&replica).filter(|member| !member.is_leaf);
         let forgotten = self.cluster.forget(replica).await;
         audited.record(forgotten.map_err(|error| match error {
             ForgetError::Unknown => ServiceError::NotFound(error.to_string()),
@@ -418,6 +435,7 @@ fn member(member: MemberStatus, scope: Option<LeafScope>) -> Member {
         remaining_ms: member.transfer.remaining.map(milliseconds),
         stalled: member.transfer.stalled,
         behind_ms: member.transfer.behind.map(milliseconds),
+        absence: None,
     }
 }
 

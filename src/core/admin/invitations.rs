@@ -179,7 +179,15 @@ impl Invitations {
         let mut members = self.local.cluster.known_members().await;
         members.retain(|member| member.leaf && member.name == name);
         let replica = match &members[..] {
-            [] => return Err(registry_error(RegistryError::UnknownLeaf(name.to_owned()))),
+            [] => {
+                let mut entries = self.local.members_and_absent().await?.into_values();
+                let is_absent = entries.any(|member| member.is_leaf && member.name == name);
+                return Err(if is_absent {
+                    unconfirmed("is not connected")
+                } else {
+                    registry_error(RegistryError::UnknownLeaf(name.to_owned()))
+                });
+            }
             [leaf] if leaf.alive => leaf.replica,
             [_] => return Err(unconfirmed("is not connected")),
             _ => return Err(unconfirmed("has several entries in the member list")),
@@ -215,10 +223,10 @@ impl Invitations {
         // The name comes first, because a thief can choose one that looks like a replica id.
         let revoked = match registry.lock_out(leaf.to_owned()).await {
             Err(unknown @ RegistryError::UnknownLeaf(_)) => {
-                let mut members = self.local.cluster.known_members().await.into_iter();
-                let member = members.find(|member| member.replica.to_string() == leaf);
+                let mut members = self.local.members_and_absent().await?.into_iter();
+                let member = members.find(|(replica, _)| replica.to_string() == leaf);
                 registry
-                    .lock_out(member.ok_or_else(|| registry_error(unknown))?.name)
+                    .lock_out(member.ok_or_else(|| registry_error(unknown))?.1.name)
                     .await
             }
             result => result,

@@ -56,8 +56,8 @@ impl Bundles {
             }
             let key = registry.leaf_key(&name)?;
             let is_hub = members
-                .members()?
-                .iter()
+                .read()?
+                .into_members_and_absent()
                 .any(|(_, member)| member.name == name && !member.is_leaf);
             if key.is_some() || is_hub || !has_secret {
                 return Ok(key);

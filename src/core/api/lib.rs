@@ -36,8 +36,8 @@ pub use admin::bundles::{
     SKIP_DAMAGED_HEADER,
 };
 pub use admin::cluster::{
-    Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
-    LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
+    Absence, Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection,
+    Health, LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
 };
 pub use admin::hints::{Hint, Hinted, HintsSummary};
 pub use admin::invitations::{

@@ -11,7 +11,7 @@ use grapevine_telemetry::metrics::Exposition;
 use serde::{Deserialize, Serialize};
 
 use super::driver::{Driver, Health, RefusedStatus};
-use crate::names::name_list;
+use crate::{Absence, names::name_list};
 
 /// The status of the answering node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -228,8 +228,12 @@ pub trait ClusterControl: ClusterView {
     /// Returns the state of the partitions.
     async fn health(&self) -> Health;
 
-    /// Evicts a member that will not come back: removes it from the member list, so that garbage
-    /// collection no longer waits for it. If it does come back, it rejoins.
+    /// Returns the members that the timer has evicted. They are not among [`MemberView::members`],
+    /// because nothing waits for them.
+    async fn absent_members(&self) -> Vec<(MemberStatus, Absence)>;
+
+    /// Forgets a member that will not come back, so that the cluster neither waits for it nor keeps
+    /// deletions for it. If it does come back, it rejoins.
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError>;
 
     /// Removes this node from the cluster for good. The node refuses writes from now on, waits up

@@ -10,6 +10,7 @@ use std::{
 
 use grapevine_access::LimitKind;
 use grapevine_cluster::{ClusterView, Member, MemberList, registry::Registry};
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_data::{Caller, Features, LongReads, ServiceError};
 use grapevine_model::{Origin, Role};
 use grapevine_positions::Checkpoints;
@@ -198,6 +199,13 @@ impl LocalNode {
     pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, Member>, ServiceError> {
         let member_list = MemberList::new(self.store.clone());
         self.long_read(move || Ok(member_list.read()?.into_stores()))
+            .await
+    }
+
+    /// Returns the entries on the member list, and the last entries of the absent members.
+    pub async fn members_and_absent(&self) -> Result<BTreeMap<ReplicaId, Member>, ServiceError> {
+        let member_list = MemberList::new(self.store.clone());
+        self.long_read(move || Ok(member_list.read()?.into_members_and_absent().collect()))
             .await
     }
 

@@ -7,8 +7,8 @@ use std::{
 };
 
 use grapevine_cluster::{
-    ClusterControl, ClusterView, ForgetError, Health, LeaveError, MemberListError, MemberStatus,
-    MemberView, NodeStatus, RefusedStatus, Route, TransferStatus,
+    Absence, ClusterControl, ClusterView, ForgetError, Health, LeaveError, Member, MemberListError,
+    MemberStatus, MemberView, NodeStatus, RefusedStatus, Route, TransferStatus,
     driver::{Driver, PeerReport},
 };
 use grapevine_crdt::raw::ReplicaId;
@@ -63,13 +63,7 @@ impl MemberView for NodeView {
     }
 
     async fn known_members(&self) -> Vec<MemberStatus> {
-        let mut known = self.node.known();
-        match read_member_list(&self.node.member_list).await {
-            Ok(listed) => Arc::make_mut(&mut known).set_member_list(listed),
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the member list; using the last known one");
-            }
-        }
+        let known = self.read_members().await;
         let mut members = self.member_statuses(&known, &self.node.driver.peers.all().await);
         if let Some(ourselves) = members
             .iter_mut()
@@ -147,6 +141,24 @@ impl ClusterControl for NodeView {
         self.node.driver.health().await
     }
 
+    async fn absent_members(&self) -> Vec<(MemberStatus, Absence)> {
+        let known = self.read_members().await;
+        let now_ms = self.node.clock.unix_ms();
+        let store_id = self.node.store.identity().store_id;
+        let others = known
+            .still_absent()
+            .filter(|(_, absence)| absence.member.store_id != store_id);
+        let with_status = |(replica, absence): (&ReplicaId, &Absence)| {
+            let silent_ms = now_ms.saturating_sub(absence.last_contact_ms);
+            let status = MemberStatus {
+                last_heard: Some(Duration::from_millis(silent_ms)),
+                ..listed_member(*replica, &absence.member)
+            };
+            (status, absence.clone())
+        };
+        others.map(with_status).collect()
+    }
+
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {
         if self.node.driver.local().is_leaf {
             return Err(ForgetError::Leaf);
@@ -155,7 +167,9 @@ impl ClusterControl for NodeView {
         let member_list = read_member_list(&self.node.member_list)
             .await
             .map_err(failed)?;
-        if !member_list.incarnations().contains(&replica) {
+        if !member_list.incarnations().contains(&replica)
+            && !member_list.absent.contains_key(&replica)
+        {
             return Err(ForgetError::Unknown);
         }
         let members = self.members().await;
@@ -227,6 +241,17 @@ impl ClusterControl for NodeView {
 }
 
 impl NodeView {
+    async fn read_members(&self) -> Arc<KnownMembers> {
+        let mut known = self.node.known();
+        match read_member_list(&self.node.member_list).await {
+            Ok(listed) => Arc::make_mut(&mut known).set_member_list(listed),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the member list; using the last known one");
+            }
+        }
+        known
+    }
+
     /// At a leaf, adds the state of the members that only its hub knows. Returns false if their
     /// state stays unknown.
     async fn complete_from_hub(&self, members: &mut [MemberStatus]) -> bool {
@@ -247,15 +272,7 @@ impl NodeView {
     fn member_statuses(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {
-            let status = MemberStatus {
-                version: member.version.clone(),
-                features: member.features,
-                leaf: member.is_leaf,
-                ephemeral: member.ephemeral,
-                secret_fingerprints: member.secret_fingerprints.clone(),
-                ..unheard_member(*replica, &member.name, &member.http, &member.peer)
-            };
-            members.insert(*replica, status);
+            members.insert(*replica, listed_member(*replica, member));
         }
         for info in reports.iter().filter_map(|report| report.info.as_ref()) {
             let entry = || unheard_member(info.replica, &info.name, &info.http, &info.peer);
@@ -343,6 +360,18 @@ impl NodeView {
         let mut members: Vec<_> = members.into_values().collect();
         members.sort_by(|one, other| (&one.name, one.replica).cmp(&(&other.name, other.replica)));
         members
+    }
+}
+
+/// Returns the status of a member of which only its entry is known.
+fn listed_member(replica: ReplicaId, member: &Member) -> MemberStatus {
+    MemberStatus {
+        version: member.version.clone(),
+        features: member.features,
+        leaf: member.is_leaf,
+        ephemeral: member.ephemeral,
+        secret_fingerprints: member.secret_fingerprints.clone(),
+        ..unheard_member(replica, &member.name, &member.http, &member.peer)
     }
 }
 

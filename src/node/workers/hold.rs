@@ -32,6 +32,8 @@ const MAX_ITEM_BYTES: u64 = 8 * 1_024 * 1_024;
 const DELAYED_ROW_BYTES: u64 = 500;
 /// A measurement reads all deletions. The pause after it is this many times as long as it took.
 const PAUSE_FACTOR: u32 = 50;
+/// The pause ends when deletions have grown by one of so many parts of an allowance.
+const GROWTH_PARTS: u64 = 16;
 
 /// The loop that measures the held deletions.
 pub(crate) struct HoldWorker {
@@ -45,8 +47,9 @@ struct Measurement {
     commit: u64,
     due: Arc<Cut>,
     held_bytes: u64,
-    /// No other measurement begins before this time.
+    /// The next measurement waits for this time, or until all deletions have `next_bytes`.
     paused_until: Instant,
+    next_bytes: u64,
 }
 
 /// The deletions under one prefix with a quota, or those under none.
@@ -161,7 +164,9 @@ impl HoldWorker {
         let now_ms = self.node.store.confirmed_clock().unix_ms();
         let forgotten_ms = retention.checkpoints.valid_from_ms(now_ms);
         let mut delayed = DueRowScan(ExpiryRow::due(forgotten_ms, forgotten_ms).into());
-        let mut partitions = PartitionId::user_partitions();
+        let state = self.node.store.snapshot().state().clone();
+        let mut partitions =
+            PartitionId::user_partitions().filter(|id| state.partition(*id).remembered > 0);
         while !totals.is_in_the_way && totals.held_bytes <= limit {
             let store = self.node.store.clone();
             totals = if let Some(partition) = partitions.next() {
@@ -197,21 +202,26 @@ impl Worker for HoldWorker {
         };
         let limit = self.max_held_bytes().await?;
         let commit = self.node.store.snapshot().commit_number();
+        let bytes = self.node.store.snapshot().state().remembered_bytes();
         let began = Instant::now();
         let mut last = self.last.lock().await;
         let can_wait = last.as_ref().is_some_and(|last| {
             let is_unchanged = last.commit == commit && Arc::ptr_eq(&last.due, &due);
-            last.held_bytes <= limit && (is_unchanged || began < last.paused_until)
+            let is_paused = began < last.paused_until && bytes < last.next_bytes;
+            last.held_bytes <= limit && (is_unchanged || is_paused)
         });
         if can_wait {
             return Ok(());
         }
         let held_bytes = self.measure(&due, limit).await?;
+        let allowance = QuotaLimits::from(&self.node.config).for_prefix(None);
+        let allowance = allowance.map_or(u64::MAX, QuotaLimits::max_deletion_bytes);
         *last = held_bytes.map(|held_bytes| Measurement {
             commit,
             due,
             held_bytes,
             paused_until: began + began.elapsed() * PAUSE_FACTOR,
+            next_bytes: bytes + (allowance / GROWTH_PARTS).min(MAX_ITEM_BYTES / 2),
         });
         if last.is_none() {
             self.node.checkpoints.relieve_hold().await?;

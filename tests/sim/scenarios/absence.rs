@@ -289,7 +289,7 @@ fn two_halves_that_evicted_each_other_keep_edits_and_revive_nothing() {
     world.reunite();
     world.read_member_lists();
     world.converge();
-    assert!(world.all_show(&ids[0], &[("note", 6)]));
+    assert!(world.all_show(&ids[0], &[("name", 1), ("note", 6)]));
     assert!(world.all_show(&ids[1], &[]));
     assert!(world.all_show(&ids[2], &[("note", 5)]));
     assert!(world.all_show(&ids[3], &[]));
@@ -376,7 +376,7 @@ fn halves_that_removed_each_other_one_by_one_end_the_same() {
     }
     world.reunite();
     world.converge();
-    assert!(world.all_show(&ids[0], &[("note", 6)]));
+    assert!(world.all_show(&ids[0], &[("name", 1), ("note", 6)]));
     assert!(world.all_show(&ids[1], &[("note", 5)]));
     assert_eq!(world.repairs, 0, "no repair was needed");
 }

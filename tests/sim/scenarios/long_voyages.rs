@@ -3,9 +3,13 @@
 //!
 //! A simulated month is the time for which deletions are remembered.
 
+use std::iter::repeat_with;
+
+use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
+
 use crate::{
     random::{assert_seeds_pass, heal_and_compare},
-    world::{World, fault::Fault, positions::RETENTION},
+    world::{World, fault::Fault, positions::RETENTION, settings::Settings},
 };
 
 const MONTH_MS: u64 = RETENTION.position_ttl_ms;
@@ -16,7 +20,11 @@ const HARBOUR_MS: u64 = 2 * MONTH_MS;
 fn voyage(seed: u64, fault: Option<Fault>) -> World {
     let days = [45, 100, 400][usize::try_from(seed % 3).expect("a small number")];
     let return_ms = HARBOUR_MS + days * MONTH_MS / 30;
-    let mut world = World::new(seed, None, fault);
+    // The cost of a run grows with the square of its nodes.
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+    let settings = repeat_with(|| Settings::draw(&mut rng)).find(|settings| settings.nodes <= 4);
+    let mut world = World::new(seed, settings, fault);
+    world.settings.full_check_period *= 8;
     world.settings.disturbs = false;
     world.settings.chaos_ms = return_ms;
     // A long run has no more writes than a short one, so that many deletions stay the last word.

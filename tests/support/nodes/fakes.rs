@@ -143,6 +143,10 @@ impl ClusterControl for FakeCluster {
             .clone()
     }
 
+    async fn absent_members(&self) -> Vec<(MemberStatus, grapevine_cluster::Absence)> {
+        Vec::new()
+    }
+
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {
         let mut members = self.members.lock().expect("no holder of the lock panics");
         let index = members.iter().position(|member| member.replica == replica);

@@ -32,6 +32,8 @@ pub struct Convergence {
     pub disagreeing: Vec<String>,
     /// The names of the members that could not be compared, because they are not alive.
     pub uncompared: Vec<String>,
+    /// The names of the absent members, for which no call waits.
+    pub absent: Vec<String>,
     /// The reason that the node gives; `None` if the members have converged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -182,6 +184,7 @@ impl Cluster<'_> {
             converged: body["converged"] == true,
             disagreeing: names("disagreeing"),
             uncompared: names("uncompared"),
+            absent: names("absent"),
             reason: body["detail"].as_str().map(str::to_owned),
         })
     }

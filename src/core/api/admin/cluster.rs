@@ -135,6 +135,19 @@ pub struct Member {
     /// age of that write, in milliseconds. Null if it only lacks writes of the last minutes.
     #[schema(required)]
     pub behind_ms: Option<u64>,
+    /// Set if it was silent for longer than `max_offline_s`. Nothing waits for it then, and it
+    /// rejoins with its edits when it returns.
+    #[schema(required)]
+    pub absence: Option<Absence>,
+}
+
+/// The state of an absent member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Absence {
+    /// The time of its last contact (RFC 3339).
+    pub last_contact: String,
+    /// True while the cluster keeps all deletions for it. False once they took too much space.
+    pub held: bool,
 }
 
 /// How data gets from the answering node to a member.
@@ -242,6 +255,8 @@ pub struct Converged {
     pub converged: bool,
     /// The members that could not be compared, because they are not alive. Empty without `live`.
     pub uncompared: Vec<Member>,
+    /// The absent members. No request waits for them, although they may have unsent writes.
+    pub absent: Vec<Member>,
 }
 
 /// The response if the node has left its cluster.

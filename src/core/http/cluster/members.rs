@@ -59,14 +59,15 @@ pub(crate) struct ConvergenceQuery {
 /// The request waits until each member has the writes that any member had when it heard of the
 /// request. Later writes do not delay it. Without them, all members then have the same data.
 ///
-/// A member that is not alive cannot be compared. It may have writes that this node lacks.
+/// A member that is not alive cannot be compared. It may have writes that this node lacks. After
+/// `max_offline_s` it is absent: the request then names it, and does not wait for it.
 #[utoipa::path(
     get, path = "/v1/cluster/convergence", tag = "admin: cluster", operation_id = "getConvergence",
     params(ConvergenceQuery),
     responses(
         (
             status = 200, description = "All members agree; with `live`, all live members",
-            body = Converged, example = json!({"converged": true, "uncompared": []})
+            body = Converged, example = json!({"converged": true, "uncompared": [], "absent": []})
         ),
         (
             status = 504,
@@ -87,11 +88,13 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
     let Convergence {
         disagreeing,
         uncompared,
+        absent,
     } = convergence.await?;
     if disagreeing.is_empty() && (only_live || uncompared.is_empty()) {
         return ok_json(&Converged {
             converged: true,
             uncompared,
+            absent,
         });
     }
     let reasons = [
@@ -110,7 +113,8 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
     Err(Problem::new(ProblemKind::NotConverged, detail)
         .with("converged", false.into())
         .with("disagreeing", json!(disagreeing))
-        .with("uncompared", json!(uncompared)))
+        .with("uncompared", json!(uncompared))
+        .with("absent", json!(absent)))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Debug};
 
-use grapevine_cluster::{Member, MemberList};
+use grapevine_cluster::Member;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_data::{Caller, ServiceError};
 
@@ -12,7 +12,7 @@ use crate::LocalNode;
 #[derive(Debug, Default)]
 pub struct NodeNames {
     current: BTreeMap<ReplicaId, String>,
-    stores: Vec<Member>,
+    stores: BTreeMap<ReplicaId, Member>,
 }
 
 impl NodeNames {
@@ -20,7 +20,7 @@ impl NodeNames {
     #[must_use]
     pub fn get(&self, replica: ReplicaId) -> Option<String> {
         let name = self.current.get(&replica).or_else(|| {
-            let mut members = self.stores.iter().rev();
+            let mut members = self.stores.values().rev();
             let member = members.find(|member| member.has_incarnation(replica))?;
             Some(&member.name)
         });
@@ -38,10 +38,7 @@ impl NodeNames {
             .collect();
         let here = local.cluster.node();
         current.extend(here.replica.map(|replica| (replica, here.name)));
-        let member_list = MemberList::new(local.store.clone());
-        let list = local.long_read(move || Ok(member_list.read()?)).await?;
-        let stores = list.into_members_and_absent().map(|(_, member)| member);
-        let stores = stores.collect();
+        let stores = local.members_and_absent().await?;
         Ok(Self { current, stores })
     }
 }
