@@ -183,10 +183,11 @@ settings! {
     redis_allow_set_nx_ttl: bool = false, "BOOL", switch();
 
     ["Topics"]
-    /// Maximum number of messages that a topic keeps; a topic's own setting may be lower
-    topic_max_messages: u64 = 100_000, "COUNT", number(1..=10_000_000, "messages");
-    /// How long a message is kept; a topic's own setting may be lower
-    topic_max_age_s: u64 = 31_536_000, "S", number(1..=3_153_600_000_u64, "seconds");
+    /// Maximum number of messages that a topic keeps; a topic's own setting may be lower, and 0
+    /// means no limit
+    topic_max_messages: u64 = 0, "COUNT", number(0..=10_000_000, "messages");
+    /// How long a message is kept; a topic's own setting may be lower, and 0 means no limit
+    topic_max_age_s: u64 = 0, "S", number(0..=3_153_600_000_u64, "seconds");
     /// How long a message of a Redis channel is kept, unless its topic has a setting of its own
     channel_max_age_s: u64 = 300, "S", number(1..=3_153_600_000_u64, "seconds");
 
@@ -206,10 +207,11 @@ settings! {
     /// Space for expired values that an absent member may have renewed; above this limit, the
     /// oldest are removed
     retain_expired_mib: u64 = 256, "MIB", number(0..=1_048_576, "MiB");
-    /// How long the idempotency key of a count is remembered
-    idempotency_keys_s: u64 = 3_600, "S", number(1..=31_536_000, "seconds");
-    /// Space for these keys; above this limit, the oldest are forgotten sooner. Offline edits,
-    /// public tokens and each limited token have as much again
+    /// How long the idempotency key of a count is remembered; one that begins with `retry-` lasts
+    /// at most an hour
+    idempotency_keys_s: u64 = 2_592_000, "S", number(1..=31_536_000, "seconds");
+    /// Space for these keys; above this limit or an eighth of the disk, the oldest are forgotten
+    /// sooner. Offline edits, users, public tokens and each limited token have as much again
     idempotency_keys_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
 
     ["Clients"]
@@ -344,10 +346,10 @@ impl NodeConfig {
 
     /// Returns the limits that apply to every topic.
     #[must_use]
-    pub const fn topic_retention(&self) -> Retention {
+    pub fn topic_retention(&self) -> Retention {
         Retention {
-            count: Some(self.topic_max_messages),
-            seconds: Some(self.topic_max_age_s),
+            count: Some(self.topic_max_messages).filter(|count| *count > 0),
+            seconds: Some(self.topic_max_age_s).filter(|seconds| *seconds > 0),
         }
     }
 

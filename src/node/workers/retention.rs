@@ -1,4 +1,5 @@
 //! Deletes messages of topics that have too many or too old ones, oldest first, every few seconds.
+//! A topic has no limit unless somebody has set one, for it or for the node.
 //!
 //! One live replica is chosen for each topic. If two members believe that they are chosen, both
 //! delete the same messages, and the deletions merge to the same result. A deletion is a normal
@@ -9,7 +10,7 @@
 //! oldest message has become too old. So an idle node reads none.
 //!
 //! A *transient* message, such as one of the Redis command `PUBLISH`, has a short lifetime of its
-//! own. The expiry index finds these.
+//! own, and a topic keeps only so many of them. The expiry index finds these.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +27,8 @@ use grapevine_model::{
     Topic, TopicEntity, read_topic_key,
 };
 use grapevine_store::{
-    EntityRow, Range, Snapshot, State, Store, StoreError, list_families, list_range, visit_changed,
+    EntityRow, Range, Rows as _, Snapshot, State, Store, StoreError, Table, list_families,
+    list_range, visit_changed,
 };
 use grapevine_util::clock::WallClock;
 use tokio::sync::Mutex;
@@ -40,6 +42,8 @@ use super::{
 const RETENTION_PERIOD: Duration = Duration::from_secs(5);
 /// Maximum number of entities of a topic that are deleted in one round.
 const MAX_REMOVED_PER_TOPIC: usize = 10_000;
+/// Maximum number of transient messages of a topic, unless the node has a limit for all messages.
+const MAX_TRANSIENT_MESSAGES: u64 = 100_000;
 /// The time between two checks of a topic whose oldest message is transient.
 const TRANSIENT_CHECK_MS: u64 = 10 * 60 * 1_000;
 /// How many deletions run at once.
@@ -117,6 +121,13 @@ impl Worker for TopicRetention {
         let state = snapshot.state().clone();
         let since = last_round.map(|(state, _)| state);
         let mut topics = blocking(move || changed_topics(&snapshot, since.as_ref())).await?;
+        if !topics.is_empty() && self.max_retention.count.is_none() {
+            let snapshot = self.store.snapshot();
+            let mut ids =
+                blocking(move || surplus_transient(&snapshot, MAX_TRANSIENT_MESSAGES)).await?;
+            ids.retain(|id| share.includes(id));
+            remove(&self.store, &ids).await?;
+        }
         topics.extend(schedule.take_due(now));
         for topic in topics {
             schedule.due_ms.remove(&topic);
@@ -156,6 +167,31 @@ impl TopicRetention {
         }
         Ok(())
     }
+}
+
+/// Returns the transient messages of each topic that are older than its latest `max_count`.
+fn surplus_transient(snapshot: &Snapshot, max_count: u64) -> Result<Vec<EntityId>, StoreError> {
+    let rows = ExpiryRow::transient(u64::MAX);
+    let mut counts: BTreeMap<Topic, u64> = BTreeMap::new();
+    let mut surplus = Vec::new();
+    let present = snapshot.state().present();
+    snapshot.scan_reversed(
+        Table::Search.range(&rows.start, &rows.end),
+        &mut |row, _| {
+            if let Some(ExpiryRow { id, .. }) = ExpiryRow::read(row)
+                && present.contains(id.partition())
+                && let Some((topic, _)) = read_topic_key(id.key())
+            {
+                let count = counts.entry(topic).or_default();
+                *count += 1;
+                if *count > max_count {
+                    surplus.push(id);
+                }
+            }
+            ControlFlow::Continue(())
+        },
+    )?;
+    Ok(surplus)
 }
 
 /// Returns the topics that have changed after `since`, or all.
@@ -202,6 +238,9 @@ impl TopicScan {
         let settings = snapshot.entity(&self.topic.settings_id())?;
         let retention = settings.as_ref().map(Retention::read).unwrap_or_default();
         let retention = retention.within(self.max_retention);
+        if retention == Retention::default() {
+            return Ok((Vec::new(), None));
+        }
         let mut surplus = 0;
         if let Some(max_count) = retention.count {
             let mut count: u64 = 0;
@@ -415,6 +454,8 @@ mod tests {
         post(&store, &by_age, now - 1, None).await;
         post(&store, &by_age, now, None).await;
         write(&store, id, mark).await.expect("the mark is written");
+        let surplus = |max| surplus_transient(&store.snapshot(), max).expect("the store reads");
+        assert_eq!([surplus(0).len(), surplus(1).len()], [1, 0]);
         let before = store.snapshot().state().clone();
         let changed = || changed_topics(&store.snapshot(), Some(&before)).expect("the store reads");
         assert_eq!(changed(), BTreeSet::new(), "an idle node reads no topic");
@@ -435,6 +476,28 @@ mod tests {
         post(&store, &by_count, now + 1, None).await;
         keeping.round().await.expect("the round succeeds");
         assert_eq!(stored(&store, &by_count).0.len(), 3);
+        store.close().await;
+    }
+
+    #[tokio::test]
+    async fn by_default_a_topic_keeps_its_messages_for_ever() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let options = StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE);
+        let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
+        let topic = Topic::new("comments").expect("a valid name");
+        post(&store, &topic, 1_000, Some([1; 16])).await;
+        let max_retention = grapevine_config::NodeConfig::default().topic_retention();
+        assert_eq!(max_retention, Retention::default());
+        let keeping = TopicRetention {
+            store: store.clone(),
+            cluster: Arc::new(Alive::default()),
+            clock: Arc::new(SystemClock),
+            max_retention,
+            channel_max_age_ms: 0,
+            schedule: Mutex::default(),
+        };
+        keeping.round().await.expect("the round succeeds");
+        assert_eq!(stored(&store, &topic), (vec![1_000], 1));
         store.close().await;
     }
 }

@@ -296,7 +296,7 @@ async fn the_settings_of_a_topic_are_checked_stored_and_guarded_by_a_tag() {
     expect_problem(refused, 412, Some("If-Match")).await;
     for (bad, field) in [
         (json!({"retain_count": 0}), "retain_count"),
-        (json!({"retain_count": 1_000_000_000}), "retain_count"),
+        (json!({"retain_count": -1}), "retain_count"),
         (json!({"retain_seconds": -1}), "retain_seconds"),
         (json!({"retain_seconds": "soon"}), "retain_seconds"),
         (json!({"keep": 1}), "keep"),

@@ -82,9 +82,11 @@ pub enum MessageOrder {
 pub struct TopicSettings {
     /// The name of the topic.
     pub key: String,
-    /// The maximum number of messages that the topic keeps; null for the limit of the node.
+    /// The maximum number of messages that the topic keeps; null for the limit of the node. By
+    /// default, a node has none.
     pub retain_count: Option<u64>,
-    /// How many seconds a message is kept; null for the limit of the node.
+    /// How many seconds a message is kept; null for the limit of the node. By default, a node has
+    /// none.
     pub retain_seconds: Option<u64>,
 }
 
@@ -93,7 +95,7 @@ pub struct TopicSettings {
 #[serde(deny_unknown_fields)]
 pub struct RetentionBody {
     /// The maximum number of messages to keep.
-    #[schema(minimum = 1, maximum = 100_000)]
+    #[schema(minimum = 1)]
     pub retain_count: Option<u64>,
     /// How many seconds to keep a message.
     #[serde(default, deserialize_with = "duration::optional_seconds")]

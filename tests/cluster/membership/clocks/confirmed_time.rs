@@ -29,6 +29,7 @@ async fn start_shop(
     let config = NodeConfig {
         link,
         seeds: vec![seed.to_owned()],
+        topic_max_age_s: 365 * 24 * 3_600,
         ..site.config("shop", &[])
     };
     TestNode::start(config).clock(clock.clone()).await

@@ -50,9 +50,11 @@ impl<'a> TopicCutoffs<'a> {
         let max_age_ms = retention.seconds.unwrap_or(u64::MAX).saturating_mul(1_000);
         let oldest = Timestamp::from_unix_ms(self.now_ms.saturating_sub(max_age_ms));
         let mut cutoff = MessageId::first_at(oldest);
+        let Some(mut left) = retention.count else {
+            return Ok(cutoff);
+        };
         let [from, to] = IDS.map(|bound| format!("{}{bound}", topic.prefix()));
         let range = Range::in_family_of(&topic.settings_id(), &from, &to);
-        let mut left = retention.count.unwrap_or(u64::MAX);
         list_range_reversed(self.rows, &range, &mut |id, row| {
             left = left.saturating_sub(u64::from(!row.is_hidden()));
             if left > 0 {
