@@ -68,7 +68,7 @@ pub(crate) struct Prune {
     /// Only files whose keys begin with this text
     #[arg(long)]
     prefix: Option<String>,
-    /// Only files whose newest part has at least this age
+    /// Only files that were neither written nor named by a map for this long
     #[arg(long, value_name = "DURATION", default_value = "30d")]
     older_than: ApiDuration,
     /// Count the files, and delete nothing

@@ -1,9 +1,9 @@
-//! Deletes the old files that no record or conflict names.
+//! Deletes the old files that no record or conflict names, or has named lately.
 //!
 //! Any record can name a file, because applications move and copy records. So each round collects
 //! some files, and then reads all records of the cluster.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use derive_more::Constructor;
 use grapevine_api::{PruneFilesBody, PruneFilesReport};
@@ -12,7 +12,7 @@ use grapevine_crdt::raw::Entity;
 use grapevine_data::{Caller, Command, ServiceError, Write};
 use grapevine_model::{
     Collection, EntityId, Role,
-    file::{file_key, named_files},
+    file::{file_hash, file_key, used_files},
     kv::KeyValue,
 };
 use grapevine_requests::Session;
@@ -37,7 +37,7 @@ struct Pruner<'a> {
     files: &'a UnusedFiles,
     job: Job<'a>,
     body: &'a PruneFilesBody,
-    /// A file with a later part stays.
+    /// A file stays if it has a later part, or if a record has named it later.
     cutoff_ms: u64,
     report: PruneFilesReport,
 }
@@ -114,7 +114,7 @@ impl Pruner<'_> {
         let mut has_more = true;
         let mut last_file = String::new();
         while has_more {
-            let mut files = BTreeSet::new();
+            let mut files = BTreeMap::new();
             while has_more && files.len() < FILES_PER_ROUND {
                 for part in self
                     .job
@@ -123,15 +123,15 @@ impl Pruner<'_> {
                 {
                     if part.updated_ms <= self.cutoff_ms && part.file != last_file {
                         last_file.clone_from(&part.file);
-                        files.insert(part.file);
+                        files.insert(file_hash(&part.file), part.file);
                     }
                 }
                 has_more = parts.after.is_some();
             }
             for _ in 0..RECORD_SCANS {
-                self.remove_named(&mut files).await?;
+                self.remove_used(&mut files).await?;
             }
-            for file in &files {
+            for file in files.values() {
                 if self.is_old(file).await? {
                     self.delete(file).await?;
                 }
@@ -164,17 +164,20 @@ impl Pruner<'_> {
         )))
     }
 
-    /// Removes the files that a record names from `files`.
-    async fn remove_named(&self, files: &mut BTreeSet<String>) -> Result<(), ServiceError> {
+    /// Removes the files that a record uses from `files`, which has them by their hashes.
+    async fn remove_used(&self, files: &mut BTreeMap<String, String>) -> Result<(), ServiceError> {
         if files.is_empty() {
             return Ok(());
         }
         self.require_all_writes().await?;
         let mut records = first_page("", ITEMS_PER_PAGE);
+        let cutoff_ms = self.cutoff_ms;
         loop {
-            let page = self.job.page(Collection::Maps, &mut records, |_, entity| {
-                Some(named_files(entity)).filter(|files| !files.is_empty())
-            });
+            let page = self
+                .job
+                .page(Collection::Maps, &mut records, move |_, entity| {
+                    Some(used_files(entity, cutoff_ms)).filter(|files| !files.is_empty())
+                });
             for file in page.await?.iter().flatten() {
                 files.remove(file);
             }

@@ -141,6 +141,29 @@ def test_pruning_deletes_only_old_files_that_nothing_names(node, client):
     assert node.call("GET", f"/v1/files/{files['moved']['file']}?record=archive").body == b"abc"
 
 
+def test_an_old_file_waits_after_its_last_record_has_let_go_of_it(node, client):
+    fields = ["deleted", "moved", "member", "unused"]
+    for field in fields:
+        client.maps.put(f"old/{field}", {"title": field})
+    files = {field: client.files.attach(f"old/{field}", "photos", b"abc") for field in fields}
+    client.maps.put("archive", {"list": [files["moved"]]})
+    client.maps.put("old/member", client.maps.get("old/member"))
+    client.maps.delete("old/moved")
+    client.maps.delete("old/unused")
+
+    def unused(older_than):
+        body = {"older_than": older_than, "dry_run": True}
+        return node.call("POST", PRUNE, body).json()["files"]
+
+    eventually(lambda: unused(5), 1)
+    client.maps.delete("old/deleted")
+    client.maps.delete("archive")
+    photos = client.maps.get("old/member")["photos"]
+    client.maps.patch("old/member", {"photos": dict.fromkeys(photos)})
+    assert unused(5) == 1
+    eventually(lambda: unused(5), 4)
+
+
 def test_pruning_needs_every_member(node, client, start_node):
     other = start_node("two", seed=node.peer)
     converge(node, other)

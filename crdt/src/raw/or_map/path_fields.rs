@@ -19,6 +19,12 @@ impl FieldKey {
         Some(Path::new(field, members))
     }
 
+    /// Returns true for the key of a mask, which cancels a member of a value of a map.
+    #[must_use]
+    pub fn is_mask(&self) -> bool {
+        is_nested(self) && self.attribute().is_some_and(|key| key.ends_with('-'))
+    }
+
     /// Returns true for the key of a creation of a map or of an object.
     #[must_use]
     pub fn is_creation(&self) -> bool {

@@ -56,7 +56,8 @@ impl FileInfo {
 pub struct PruneFilesBody {
     /// Only files whose keys begin with this text. Records under all prefixes can name them.
     pub prefix: String,
-    /// Only files whose newest part has at least this age, in seconds; 30 days by default.
+    /// Only files that were neither written nor named by a map for this long, in seconds; 30 days
+    /// by default.
     #[serde(deserialize_with = "duration::seconds")]
     #[schema(value_type = DurationSchema)]
     pub older_than: u64,
