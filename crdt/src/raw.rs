@@ -46,7 +46,9 @@ mod version_vector;
 pub use cell::{Cell, Rank, Value};
 pub use entity::Entity;
 pub use fence::{Fence, MAX_LEASE_BYTES};
-pub use field::{EDIT_MARKER_PREFIX, Field, FieldKey, MergeRule, SINGLE_VALUE_PREFIX};
+pub use field::{
+    EDIT_MARKER_PREFIX, Field, FieldKey, MAX_CONFLICTS, MergeRule, SINGLE_VALUE_PREFIX,
+};
 pub use field_cell::FieldCell;
 pub use hidden_values::HiddenValues;
 pub use lww_map::LwwMapView;

@@ -8,5 +8,4 @@ pub(crate) mod expiry;
 pub(crate) mod idempotency;
 pub(crate) mod indexes;
 pub(crate) mod retention;
-pub(crate) mod trimming;
 pub(crate) mod worker;

@@ -511,3 +511,37 @@ async fn a_recovered_set_has_the_deadline_of_the_backup() {
     assert_eq!(get(&server, "/v1/sets").await["items"], sets);
     recover_nothing(&server, &backup, "").await;
 }
+
+#[tokio::test]
+async fn a_recovered_contact_has_its_conflicts_again() {
+    let server = TestNode::start_api().await;
+    let contact = json!({"name": "Ada", "note": "new"});
+    for key in ["deleted", "spoiled"] {
+        call(
+            &server,
+            "PUT",
+            &format!("/v1/contacts/{key}"),
+            contact.clone(),
+        )
+        .await;
+        let edit = json!({"id": uuid::Uuid::now_v7(), "at": 0, "collection": "contacts",
+            "key": key, "op": "patch", "patch": {"note": "old"}});
+        let edits = json!({"now": 60_000, "edits": [edit]});
+        call(&server, "POST", "/v1/merge", edits).await;
+    }
+    let file = backup(&server).await;
+    delete(&server, "/v1/contacts/deleted").await;
+    call(
+        &server,
+        "PATCH",
+        "/v1/contacts/spoiled",
+        json!({"note": "spam"}),
+    )
+    .await;
+    recover(&server, &file, "overwrite=true").await;
+    let page = get(&server, "/v1/conflicts").await;
+    let conflicts = page["items"].as_array().expect("a list").iter();
+    let values: Vec<_> = conflicts.map(|conflict| &conflict["value"]).collect();
+    assert_eq!(values, ["old"; 2]);
+    server.shutdown().await;
+}

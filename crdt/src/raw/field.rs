@@ -17,6 +17,9 @@ pub const EDIT_MARKER_PREFIX: &str = "edit/";
 /// Stored alone, that value can be cancelled without the other values of its replica.
 pub const SINGLE_VALUE_PREFIX: &str = "~";
 
+/// Maximum number of other values that a write leaves beside its own. The latest ones stay.
+pub const MAX_CONFLICTS: usize = 100;
+
 /// How the cells of a field merge. Each rule is commutative, associative and idempotent.
 ///
 /// ```

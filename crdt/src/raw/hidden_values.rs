@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::raw::{Dot, Origin, Seq};
+use crate::raw::{Dot, MAX_CONFLICTS, Origin, Seq};
 
-/// Maximum number of values that a version lists.
+/// Maximum number of values that a version lists. The conflicts of one path fit.
 const MAX_LISTED: usize = 128;
+const _: () = assert!(MAX_LISTED >= MAX_CONFLICTS);
 
 /// A hash of each name of a path. If two names have the same hash, a value stays without need.
 type PathHash = Vec<[u8; 2]>;

@@ -8,9 +8,7 @@ pub(crate) mod sets;
 pub(crate) mod topics;
 
 use grapevine_api::{EditBody, WriteBody};
-use grapevine_crdt::raw::{
-    Dot, Entity, FieldCell, LwwMapView, OrMapView, SINGLE_VALUE_PREFIX, Timestamp, VersionVector,
-};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView, OrMapView, VersionVector};
 use grapevine_model::{Collection, EntityId, IdempotencyKey, offline_edit::MAX_EDIT_MARKER_BYTES};
 use grapevine_store::{Edit, Snapshot};
 use uuid::Uuid;
@@ -106,23 +104,6 @@ pub trait CollectionType: Sync {
         _forgotten_ms: u64,
     ) -> Vec<FieldCell> {
         OrMapView::new(edit.entity).clean_up(stable, cutoff_ms, edit.dot, edit.time)
-    }
-
-    /// Returns the cells of the write `dot` at `time` that drops the conflicts beyond their limits.
-    fn trim(&self, entity: &Entity, dot: Dot, _time: Timestamp, now: Timestamp) -> Vec<FieldCell> {
-        grapevine_model::trim(entity, dot, now)
-    }
-
-    /// Returns the times of the writes that [`Self::trim`] drops when they are too old.
-    fn conflict_times(&self, entity: &Entity, _now_ms: u64) -> Vec<Timestamp> {
-        let conflicts = entity.fields().flat_map(|(_, field)| field.conflicts());
-        let moved = entity
-            .attributes(SINGLE_VALUE_PREFIX)
-            .map(|(_, field)| field.winner());
-        conflicts
-            .chain(moved)
-            .map(|cell| cell.rank.time())
-            .collect()
     }
 }
 

@@ -18,4 +18,3 @@ mod number;
 pub(crate) mod register;
 pub mod set;
 pub(crate) mod topics;
-pub(crate) mod trim;

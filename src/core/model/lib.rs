@@ -58,7 +58,7 @@ pub use data::fencing::{HolderRecord, TOKEN_LIMIT, UnbindRules};
 pub use data::file;
 pub use data::idempotency::{
     CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, ObsoleteRecords, PrefixRow,
-    RecordPool, RecordedCount, RequestRow,
+    RETRY_LIFETIME_MS, RecordPool, RecordedCount, RequestRow,
 };
 pub use data::instant::{read_instant, rfc3339};
 pub use data::json_size;
@@ -73,7 +73,6 @@ pub use data::topics::channel::{Channel, InvalidChannel};
 pub use data::topics::message::{InvalidMessage, MessageDraft, PostRecord};
 pub use data::topics::message_id::MessageId;
 pub use data::topics::topic::{InvalidTopic, Retention, Topic, TopicEntity, read_topic_key};
-pub use data::trim::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};
 pub use grapevine_consistency::WriteConcern;
 pub use grapevine_consistency::session::token_text::InvalidOpaqueToken;
 pub use grapevine_consistency::session::{

@@ -7,7 +7,7 @@ use grapevine_contacts_model::{
     Conflict, IndexList, conflicts::conflicts, membership::MembershipChange, offline, read_contact,
     recovery,
 };
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
     ChangeFormat, CollectionType, CommandWriter, Comparison, EntityOperation, Feature,
@@ -118,12 +118,6 @@ impl CollectionType for Hooks {
                 (),
             ))
         })
-    }
-
-    /// Concurrent cells of a contact are not always a conflict: the address book combines edits of
-    /// different parts of an entry.
-    fn trim(&self, entity: &Entity, dot: Dot, _: Timestamp, now: Timestamp) -> Vec<FieldCell> {
-        crate::trim_conflicts(entity, dot, now)
     }
 }
 

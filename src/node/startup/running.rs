@@ -15,7 +15,7 @@ use grapevine_config::{NodeConfig, SettingValues};
 use grapevine_http::InProcessApi;
 use grapevine_model::{ClusterMark, Condition};
 use grapevine_service::{
-    Features, Hints, Service, ServiceOptions,
+    Hints, Service, ServiceOptions,
     access::{GrantError, Grants},
 };
 use grapevine_store::{RequestClock, Store, StoreError, run_blocking};
@@ -55,7 +55,6 @@ use crate::{
         idempotency::IdempotencyWorker,
         indexes::IndexWorker,
         retention::TopicRetention,
-        trimming::TrimWorker,
         worker::Worker as _,
     },
 };
@@ -277,7 +276,7 @@ impl NodeCore {
         options.user_limits.max_connections = grapevine_server::max_connections();
         add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
-        start_workers(&node, &cluster, &service.local.features, metrics);
+        start_workers(&node, &cluster, metrics);
         node.spawn_worker(IdempotencyWorker::new(&service, node.driver.gc.stable()));
         node.spawn_worker(DeletionSpaceWorker::new(
             &service,
@@ -343,16 +342,8 @@ pub(crate) async fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
 fn start_workers(
     node: &Arc<NodeContext>,
     cluster: &Arc<dyn ClusterControl>,
-    features: &Features,
     metrics: WorkerMetrics,
 ) {
-    node.spawn_worker(TrimWorker {
-        features: features.clone(),
-        store: node.store.clone(),
-        cluster: cluster.clone(),
-        clock: node.store.confirmed_clock().clone(),
-        last_scans: tokio::sync::Mutex::default(),
-    });
     node.spawn_worker(DuplicateWorker::new(node.store.clone()));
     node.spawn_worker(IndexWorker(node.store.clone()));
     node.spawn_worker(TopicRetention {

@@ -2,22 +2,18 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use grapevine_cluster::{MemberStatus, MemberView, ShardMap};
+use grapevine_cluster::{MemberView, ShardMap};
 use grapevine_crdt::raw::{FieldCell, ReplicaId};
-use grapevine_model::{EntityId, FeatureName, LeafScope, PartitionId, short_hash};
+use grapevine_model::{EntityId, LeafScope, PartitionId, short_hash};
 use grapevine_store::{Edit, Store, StoreError, WriteError, WriteMode};
 use uuid::Uuid;
 
 pub(crate) use grapevine_service::worker::{Worker, blocking};
 
-/// Returns the live members that share the background work.
+/// Returns the live members that share the background work: the hubs, or without one the leaves.
+/// Leaves do not know of each other who is alive, so many of them would do the same work.
 pub(crate) async fn alive(cluster: &dyn MemberView) -> Vec<ReplicaId> {
-    workers(cluster.reachable_members().await)
-}
-
-/// Returns the hubs among the live `members`, or without one the leaves. Leaves do not know of
-/// each other who is alive, so many of them would do the same work.
-fn workers(mut members: Vec<MemberStatus>) -> Vec<ReplicaId> {
+    let mut members = cluster.reachable_members().await;
     let has_hub = members.iter().any(|member| !member.leaf);
     members.retain(|member| !(has_hub && member.leaf));
     members.iter().map(|member| member.replica).collect()
@@ -62,20 +58,6 @@ impl WorkShare {
             shards,
             scope: store.own_scope(),
         })
-    }
-
-    /// Returns the share of this node in work that needs `feature`. Only members that have the
-    /// feature are chosen, so the result is `None` on a node without it.
-    pub(crate) async fn with_feature(
-        store: &Store,
-        cluster: &dyn MemberView,
-        feature: FeatureName,
-    ) -> Option<Self> {
-        let mut share = Self::new(store, cluster).await?;
-        let mut members = cluster.reachable_members().await;
-        members.retain(|member| member.features.contains(feature));
-        share.alive = workers(members);
-        share.alive.contains(&share.ours).then_some(share)
     }
 
     /// Returns true if both give this node the same work.
@@ -126,6 +108,8 @@ pub(crate) mod tests {
     use grapevine_cluster::{ShardNode, driver::Driver};
     use grapevine_crdt::raw::{Dot, Seq, Timestamp};
     use grapevine_model::{FeatureSet, Layout, LayoutId, LayoutMember, PartitionSet};
+
+    use grapevine_cluster::MemberStatus;
 
     use super::*;
 
@@ -214,19 +198,10 @@ pub(crate) mod tests {
 
     /// A cluster with the given live members.
     #[derive(Default)]
-    pub(crate) struct Alive(Mutex<Vec<(ReplicaId, FeatureSet)>>);
+    pub(crate) struct Alive(Mutex<Vec<ReplicaId>>);
 
     impl Alive {
         pub(crate) fn set(&self, alive: Vec<ReplicaId>) {
-            self.set_with_features(
-                alive
-                    .into_iter()
-                    .map(|replica| (replica, FeatureSet::ALL))
-                    .collect(),
-            );
-        }
-
-        pub(crate) fn set_with_features(&self, alive: Vec<(ReplicaId, FeatureSet)>) {
             *self.0.lock().expect("no holder of the lock panics") = alive;
         }
     }
@@ -239,13 +214,13 @@ pub(crate) mod tests {
 
         async fn members(&self) -> Vec<MemberStatus> {
             let alive = self.0.lock().expect("no holder of the lock panics").clone();
-            let member = |(replica, features)| MemberStatus {
+            let member = |replica| MemberStatus {
                 name: String::new(),
                 replica,
                 http: String::new(),
                 peer: String::new(),
                 version: String::new(),
-                features,
+                features: FeatureSet::ALL,
                 secret_fingerprints: Vec::new(),
                 leaf: false,
                 ephemeral: false,

@@ -34,8 +34,13 @@ impl Api {
     async fn conflict(&self, collection: &str, key: &str, winner: Value, lost: Value) {
         let put = self.request("PUT", &format!("/v1/{collection}/{key}"));
         expect(send(put.json(&winner)).await, 201).await;
+        self.edit_late(collection, key, lost).await;
+    }
+
+    /// Sends an offline edit that was made a minute ago.
+    async fn edit_late(&self, collection: &str, key: &str, patch: Value) {
         let edit = json!({"id": Uuid::now_v7(), "at": "2020-01-01T00:00:00Z",
-            "collection": collection, "key": key, "op": "patch", "patch": lost});
+            "collection": collection, "key": key, "op": "patch", "patch": patch});
         let edits = json!({"now": "2020-01-01T00:01:00Z", "edits": [edit]});
         let merge = self.request("POST", "/v1/merge").json(&edits);
         expect(send(merge).await, 200).await;
@@ -67,6 +72,29 @@ impl Api {
             };
             page = self.call("GET", &format!("{path}&cursor={next}")).await;
         }
+    }
+
+    async fn send(&self, method: &str, path: &str, body: &Value) {
+        let response = send(self.request(method, path).json(body)).await;
+        assert!(
+            response.status().is_success(),
+            "{method} {path}: {response:?}"
+        );
+    }
+
+    /// Returns the values that have lost in an item, such as `maps/a`, as sorted texts.
+    async fn lost(&self, item: &str) -> Vec<String> {
+        let values = self
+            .list(&format!("/v1/{item}/conflicts?limit=1000"), "value")
+            .await;
+        let text = |value: &Value| {
+            value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned)
+        };
+        let mut texts: Vec<_> = values.iter().map(text).collect();
+        texts.sort();
+        texts
     }
 
     async fn keys(&self, query: &str) -> Vec<Value> {
@@ -186,5 +214,116 @@ async fn settling_obeys_conditions_and_keeps_the_lifetime() {
         assert!(api.keys("collection=maps").await.is_empty());
         expect_problem(send(settle()).await, 404, None).await;
     }
+    api.world.close().await;
+}
+
+#[tokio::test]
+async fn a_put_settles_only_what_it_changes_and_a_patch_all_that_it_names() {
+    let api = Api::start().await;
+    for collection in ["maps", "contacts"] {
+        let mut record = json!({"name": "Ada", "note": "new", "title": "Cook"});
+        let lost = json!({"note": "old", "title": "Mate"});
+        api.conflict(collection, "a", record.clone(), lost).await;
+        let item = format!("{collection}/a");
+        let path = format!("/v1/{item}");
+        record["name"] = "Ada King".into();
+        api.send("PUT", &path, &record).await;
+        assert_eq!(api.lost(&item).await, ["Mate", "old"]);
+        record["title"] = "Pilot".into();
+        api.send("PUT", &path, &record).await;
+        assert_eq!(api.lost(&item).await, ["old"]);
+        api.send("PATCH", &path, &json!({"note": "new"})).await;
+        assert_eq!(api.lost(&item).await, [""; 0]);
+    }
+    api.world.close().await;
+}
+
+#[tokio::test]
+async fn the_conflicts_that_a_put_keeps_expire_with_the_map() {
+    let api = Api::start().await;
+    let record = json!({"note": "new"});
+    api.conflict("maps", "a", record.clone(), json!({"note": "old"}))
+        .await;
+    api.send("PUT", "/v1/maps/a?ttl=1h", &record).await;
+    assert_eq!(api.lost("maps/a").await, ["old"]);
+    let page = api.call("GET", "/v1/maps").await;
+    assert!(page["items"][0]["expires_at"].is_string(), "{page}");
+    api.world.close().await;
+}
+
+#[tokio::test]
+async fn a_path_keeps_its_newest_hundred_conflicts() {
+    let api = Api::start().await;
+    for collection in ["maps", "contacts"] {
+        let item = format!("{collection}/a");
+        api.send("PUT", &format!("/v1/{item}"), &json!({"name": "Ada"}))
+            .await;
+        let edit = |number: usize| {
+            json!({"id": Uuid::from_u128((number as u128 + 1) << 96), "at": 1_000 + number,
+                "collection": collection, "key": "a", "op": "patch",
+                "patch": {"note": format!("{number:03}")}})
+        };
+        for number in 0..110 {
+            let edits = json!({"now": 1_000 + number, "edits": [edit(number)]});
+            api.send("POST", "/v1/merge", &edits).await;
+        }
+        let newest: Vec<_> = (9..109).map(|number| format!("{number:03}")).collect();
+        assert_eq!(api.lost(&item).await, newest);
+    }
+    api.world.close().await;
+}
+
+#[tokio::test]
+async fn the_conflicts_of_a_contact_come_back_from_the_trash() {
+    let api = Api::start().await;
+    let record = json!({"name": "Ada", "note": "new"});
+    api.conflict("contacts", "a", record.clone(), json!({"note": "old"}))
+        .await;
+    let before = api.call("GET", "/v1/contacts/a/conflicts").await;
+    for action in ["restore", "undo", "restore"] {
+        expect(send(api.request("DELETE", "/v1/contacts/a")).await, 204).await;
+        assert!(api.keys("limit=9").await.is_empty());
+        api.call("POST", &format!("/v1/contacts/a/{action}")).await;
+        let after = api.call("GET", "/v1/conflicts").await;
+        assert_eq!(api.lost("contacts/a").await, ["old"]);
+        assert_eq!(after["items"][0]["at"], before["items"][0]["at"]);
+    }
+    expect(send(api.request("DELETE", "/v1/contacts/a")).await, 204).await;
+    api.send("PUT", "/v1/contacts/a", &record).await;
+    assert_eq!(
+        api.lost("contacts/a").await,
+        [""; 0],
+        "this is a new contact"
+    );
+    api.world.close().await;
+}
+
+#[tokio::test]
+async fn the_conflicts_of_a_contact_go_into_a_merge_and_come_back() {
+    let api = Api::start().await;
+    for key in ["a", "b"] {
+        let record = json!({"name": "Ada", "note": key});
+        api.conflict(
+            "contacts",
+            key,
+            record,
+            json!({"note": format!("old {key}")}),
+        )
+        .await;
+    }
+    let phone = |number| json!({"phones": {"p": {"number": number}}});
+    api.send("PATCH", "/v1/contacts/b", &phone("111")).await;
+    api.edit_late("contacts", "b", phone("222")).await;
+    let of_b = api.lost("contacts/b").await;
+    api.call("POST", "/v1/contacts/a/merge/b").await;
+    assert_eq!(api.lost("contacts/a").await, ["old a", &of_b[0], &of_b[1]]);
+    let shown = api.list("/v1/conflicts?limit=9", "shown").await;
+    assert!(
+        shown.iter().any(|shown| shown["value"]["number"] == "111"),
+        "{shown:?}"
+    );
+    api.call("POST", "/v1/contacts/a/undo").await;
+    assert_eq!(api.lost("contacts/a").await, ["old a"]);
+    assert_eq!(api.lost("contacts/b").await, of_b);
     api.world.close().await;
 }

@@ -1,8 +1,7 @@
 //! Nodes with all features and nodes without any, in one cluster.
 //!
 //! The nodes here turn their features off at run time. `.ci/nightly libraries` runs a program that
-//! was built without them. `node/workers/trimming.rs` tests that such a node is not chosen for
-//! background work.
+//! was built without them.
 
 use std::time::Instant;
 

@@ -35,6 +35,8 @@ pub(super) enum Request {
     Expire(u64),
     /// The text is JSON, with a `?` for each leaf.
     PutRecord(&'static str),
+    /// Reads a map, changes these leaves, and stores the whole map.
+    PutAgain(&'static str),
     Patch(&'static str),
     PatchCreatingAll(&'static str),
     AddToExisting(Name),
@@ -275,7 +277,9 @@ impl Cluster {
                 .expect("the shape is JSON")
         };
         match (request, self.history.data_type) {
-            (Request::PutRecord(shape), _) => Operation::PutRecord(json(shape)),
+            (Request::PutRecord(shape) | Request::PutAgain(shape), _) => {
+                Operation::PutRecord(json(shape))
+            }
             (Request::Patch(shape), _) => Operation::Patch(json(shape)),
             (Request::PatchCreatingAll(shape), _) => Operation::PatchCreatingAll(json(shape)),
             (Request::AddToExisting(name), _) => Operation::AddToExisting(name, serial.pow(2)),
@@ -300,7 +304,11 @@ impl Cluster {
 
     fn request(&mut self, index: usize, request: Request, protocol: Protocol) {
         let now_ms = self.now_ms + CLOCK_OFFSETS_MS[index];
-        let operation = self.operation(request, now_ms);
+        let mut operation = self.operation(request, now_ms);
+        if let (Request::PutAgain(_), Operation::PutRecord(changes)) = (request, &mut operation) {
+            self.history
+                .complete_record(changes, &self.nodes[index].known, now_ms);
+        }
         let before = self.history.visible(&self.nodes[index].known, now_ms);
         let value = |name: Name| before.as_ref().and_then(|visible| visible.values.get(name));
         let has_no_target = match request {

@@ -3,7 +3,6 @@
 mod maps;
 
 use std::{
-    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, LazyLock},
 };
@@ -18,9 +17,9 @@ use grapevine_model::{
 };
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
-    Command, CommitContext, CounterCommand, EncodedWrite, Features, KvCommand, Lifetime,
-    MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Tags,
-    Write, cbor, read_set,
+    Command, CommitContext, CounterCommand, EncodedWrite, ExcessBytes, Features, KvCommand,
+    Lifetime, MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand,
+    Tags, Write, cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -256,9 +255,9 @@ impl Node {
         let plan = RecordPlan::new(
             (&self.batch, &state),
             &stable,
-            &state.cut(),
+            [&state.cut(); 2],
             u64::MAX,
-            &BTreeMap::new(),
+            &ExcessBytes::default(),
         );
         let mut plan = plan.expect("the rows are valid");
         for (id, mut correction) in plan.corrections(&self.batch, &state) {
@@ -421,6 +420,7 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
                 key: matches!(operation, Operation::AddOnce(_)).then(|| IdempotencyKey {
                     digest: [by.to_le_bytes()[0]; 14],
                     fingerprint: 0,
+                    is_short_lived: false,
                 }),
                 lifetime: Lifetime::Keep,
             }

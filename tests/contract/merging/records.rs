@@ -6,8 +6,8 @@ use super::{
     cluster::{
         LONG_MS,
         Request::{
-            self, Add, AddToExisting, Delete, Expire, Patch, PatchCreatingAll, PutRecord, Remove,
-            Set,
+            self, Add, AddToExisting, Delete, Expire, Patch, PatchCreatingAll, PutAgain, PutRecord,
+            Remove, Set,
         },
         SHORT_MS, Step,
     },
@@ -113,6 +113,35 @@ fn a_put_removes_the_hidden_values_of_a_record_that_was_created_twice() {
                 Step::EditOffline(0, true, vec![PutRecord(RECORDS[1])]),
             ];
             check_random_history(DataType::Map, &steps);
+        }
+    }
+}
+
+#[test]
+fn a_record_that_is_stored_again_settles_only_what_it_changes() {
+    let concurrent = [
+        &PATCHES.map(Patch)[..6],
+        &[PutRecord(RECORDS[1]), Patch(PATCHES[10])],
+    ]
+    .concat();
+    for first in &concurrent {
+        for second in &concurrent {
+            for changes in [PATCHES[0], PATCHES[1], PATCHES[10]] {
+                let steps = [
+                    run(0, PutRecord(RECORDS[0])),
+                    Step::Sync,
+                    run(1, *first),
+                    run(0, *second),
+                    Step::Sync,
+                    run(0, Expire(SHORT_MS)),
+                    run(0, PutAgain(changes)),
+                    Step::Sync,
+                    Step::Wait,
+                    run(1, PutAgain(changes)),
+                    run(1, *second),
+                ];
+                check_random_history(DataType::Map, &steps);
+            }
         }
     }
 }

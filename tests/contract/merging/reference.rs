@@ -91,7 +91,7 @@ pub(super) struct Event {
     pub(super) observed: EventSet,
     /// The part of `observed` that an offline client has read. The rest is its own edits.
     pub(super) read: EventSet,
-    /// The conflicts that an offline client had when it read.
+    /// The conflicts that an offline client had when it read, or that an online put keeps.
     pub(super) hidden: Vec<HiddenValue>,
     /// For an offline edit: the events of the node that merged it, and whether it had a version.
     pub(super) offline: Option<(EventSet, bool)>,
@@ -147,6 +147,9 @@ impl History {
         let id = self.events.len();
         let (joined, generations) = self.generations(event);
         self.events.push(event.clone());
+        if self.data_type == DataType::Map && event.offline.is_none() {
+            self.keep_unchanged(id, &generations);
+        }
         let write = |name, value: Option<&String>, increment, generation| Write {
             event: id,
             name,

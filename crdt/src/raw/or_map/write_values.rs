@@ -5,10 +5,10 @@ use super::{
     keys::{creation_keys, value_keys},
     part::{TaggedValue, ValueId},
 };
-use crate::raw::{CausalContext, FieldKey, Rank, Value};
+use crate::raw::{CausalContext, FieldKey, MAX_CONFLICTS, Rank, Value};
 
-/// Maximum number of other values, or of other creations, that stay beside a new one.
-const MAX_CONFLICTS: usize = 16;
+/// Maximum number of other creations that stay beside a new one.
+const MAX_CREATIONS: usize = 16;
 
 impl<'a> OrMapWrite<'a> {
     /// Cancels the entries and increments that the writer has observed at `path` and below it. For
@@ -142,7 +142,7 @@ impl<'a> OrMapWrite<'a> {
         let staying: Vec<_> = creations
             .iter()
             .filter(|entry| !is_replaced(entry))
-            .take(MAX_CONFLICTS)
+            .take(MAX_CREATIONS)
             .copied()
             .collect();
         let keys = creation_keys(path, self.dot);

@@ -6,10 +6,10 @@ pub(crate) mod query;
 pub(crate) mod reads;
 
 use grapevine_api::{EditBody, WriteBody};
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityId, IdempotencyKey,
-    map::{self, Map, MapConflicts, MapEdit, Patch},
+    map::{self, Map, MapConflicts, Patch},
 };
 use grapevine_store::Snapshot;
 use uuid::Uuid;
@@ -164,14 +164,6 @@ impl CollectionType for Maps {
 
     fn purge(&self, id: &EntityId, writer: &mut CommandWriter<'_, '_>) -> Result<(), ServiceError> {
         purge_or_map(id, writer)
-    }
-
-    fn trim(&self, entity: &Entity, dot: Dot, time: Timestamp, now: Timestamp) -> Vec<FieldCell> {
-        MapEdit::new(entity, dot, time, now.unix_ms()).trim()
-    }
-
-    fn conflict_times(&self, entity: &Entity, now_ms: u64) -> Vec<Timestamp> {
-        MapConflicts::new(entity, now_ms).times().collect()
     }
 }
 

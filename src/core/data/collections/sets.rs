@@ -9,9 +9,9 @@ pub(crate) mod sample;
 use std::collections::BTreeSet;
 
 use grapevine_api::{EditBody, MAX_MEMBERS_PER_WRITE, SetPatch, WriteBody};
-use grapevine_crdt::raw::{Deadline, Dot, Entity, FieldCell, OrMapView, Timestamp};
+use grapevine_crdt::raw::{Deadline, Entity, OrMapView};
 use grapevine_model::{
-    EntityId, EntityVersion, IdempotencyKey, generations,
+    EntityId, EntityVersion, IdempotencyKey,
     set::{self, Member, SetKey, member_of_json},
 };
 use serde_json::{Value, json};
@@ -114,14 +114,6 @@ impl CollectionType for Sets {
 
     fn purge(&self, id: &EntityId, writer: &mut CommandWriter<'_, '_>) -> Result<(), ServiceError> {
         commands::remove(&SetKey::new(id.display_key())?, [id.clone()], writer).map(drop)
-    }
-
-    fn trim(&self, entity: &Entity, dot: Dot, _: Timestamp, now: Timestamp) -> Vec<FieldCell> {
-        // Additions that expire at different times are no conflicts, so they all stay.
-        if generations(entity).len() != 1 {
-            return Vec::new();
-        }
-        grapevine_model::trim(entity, dot, now)
     }
 }
 

@@ -168,6 +168,7 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
 /// Store a map
 ///
 /// Replaces all fields. If other clients change other fields at the same time, those changes stay.
+/// So do the conflicts of the values that it does not change.
 /// Nulls, integers of 64 bits and doubles come back equal. A larger integer is refused.
 #[utoipa::path(
     put, path = "/v1/maps/{key}", tag = "data: maps", operation_id = "putMap",

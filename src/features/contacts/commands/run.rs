@@ -141,9 +141,13 @@ impl ContactCommand {
                 changed(id, edit, cells, change == Change::Created)
             }),
             Self::Patch(patch) => writer.edit(id, preconditions, |edit, current| {
-                let draft =
-                    ContactDraft::patched(&current, &with_visible_ids(edit.entity, &patch))?;
-                Ok(edits::put(edit.entity, &draft, stamp(edit, region)).0)
+                let patch = with_visible_ids(edit.entity, &patch);
+                let draft = ContactDraft::patched(&current, &patch)?;
+                Ok(edits::patch(
+                    edit.entity,
+                    (&draft, &patch),
+                    stamp(edit, region),
+                ))
             }),
             Self::Delete => writer.write(id, |edit| {
                 check_contact(id, edit, preconditions)?;

@@ -107,7 +107,7 @@ pub(crate) async fn get(
 /// Replace or create a contact
 ///
 /// Phone numbers and other entries keep their ids. The photo, and the data kept from an imported
-/// vCard, stay.
+/// vCard, stay. So do the conflicts of the values that it does not change.
 #[utoipa::path(
     put, path = "/v1/contacts/{id}", tag = "data: contacts", operation_id = "putContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),

@@ -33,7 +33,7 @@ pub use editing::edits::{Change, Creation, WriteStamp};
 pub use editing::merge::{has_merged, is_alias, merge_into, release_merged, unmerge};
 pub use editing::offline;
 pub use fields::card_data;
-pub use fields::entries::{trim_conflicts, with_visible_ids};
+pub use fields::entries::with_visible_ids;
 pub use fields::membership;
 pub use fields::name_parts::NameParts;
 pub use fields::photo;

@@ -1,4 +1,4 @@
-//! Rules 9 to 13: the nested values of maps. Each leaf and each object is a write of its own.
+//! Rules 9 to 14: the nested values of maps. Each leaf and each object is a write of its own.
 
 use std::cmp::Reverse;
 
@@ -51,7 +51,9 @@ impl Event {
     fn removes(&self, path: &[String]) -> bool {
         match &self.operation {
             Operation::Delete | Operation::Remove(_) => true,
-            Operation::PutRecord(record) => record.get(&path[0]).is_none(),
+            Operation::PutRecord(record) => {
+                self.offline.is_some() && record.get(&path[0]).is_none()
+            }
             Operation::Patch(changes) | Operation::PatchCreatingAll(changes) => (1..=path.len())
                 .any(|depth| {
                     path[..depth].iter().try_fold(changes, Value::get) == Some(&Value::Null)
@@ -81,7 +83,71 @@ fn missing_objects(path: &[String], changes: &Value, seen: &Value) -> Vec<Vec<St
         .collect()
 }
 
+/// Rule 14: returns true if two values are the same at `path`, or where a parent of it is missing.
+fn is_same_at(old: &Value, new: &Value, path: &[String]) -> bool {
+    match path {
+        [name, rest @ ..] if old.is_object() && new.is_object() => {
+            is_same_at(&old[name], &new[name], rest)
+        }
+        _ => old == new,
+    }
+}
+
+/// Adds to `record` the members of `stored` that it does not name.
+fn complete(record: &mut Value, stored: &Value) {
+    if let Value::Object(object) = record {
+        for (name, value) in members(stored) {
+            complete(object.entry(name).or_insert_with(|| value.clone()), value);
+        }
+    }
+}
+
 impl History {
+    /// Makes `changes` the record that a program stores after it has read the `known` events.
+    pub(in super::super) fn complete_record(
+        &self,
+        changes: &mut Value,
+        known: &EventSet,
+        now_ms: u64,
+    ) {
+        let fields = self.fields(&self.live(known, now_ms));
+        complete(changes, &fields.map_or(Value::Null, Value::Object));
+    }
+
+    /// Rule 14: if the event `id` is a put, it keeps the conflicts of unchanged values, and gives
+    /// its deadline to the live `generations`.
+    pub(super) fn keep_unchanged(&mut self, id: usize, generations: &EventSet) {
+        let Event {
+            operation,
+            observed,
+            now_ms,
+            ..
+        } = &self.events[id];
+        let (new, deadline) = match operation {
+            Operation::PutRecord(record) => (record.clone(), NEVER),
+            Operation::Put(values, deadline) => (values.iter().cloned().collect(), *deadline),
+            _ => return,
+        };
+        let old = self.fields(&self.live(observed, *now_ms));
+        let old = old.map_or(Value::Null, Value::Object);
+        let hidden = self.hidden_values(observed, *now_ms);
+        // A hidden object is one conflict, with all that is in it.
+        let is_inside_other = |(event, path): &HiddenValue| {
+            let mut others = hidden.iter();
+            others.any(|(other, above)| other == event && above != path && path.starts_with(above))
+        };
+        let mut kept = hidden.clone();
+        kept.retain(|value| !is_inside_other(value) && is_same_at(&old, &new, &value.1));
+        let before = self.record(observed, *now_ms).and_then(|map| map.deadline);
+        if !kept.is_empty() && before.unwrap_or(NEVER) != deadline {
+            let renewals = generations
+                .iter()
+                .map(|generation| (id, *generation, deadline));
+            self.renewals.extend(renewals);
+        }
+        self.events[id].hidden = kept;
+    }
+
     /// Returns the paths of the objects that a patch creates after the `observed` events.
     pub(in super::super) fn created_objects(
         &self,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{
-    Cell, Dot, Entity, FieldKey, HiddenValues, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp,
+    Cell, Dot, Entity, FieldKey, HiddenValues, LazyOrMap, OrMapView, OrMapWrite, Path,
 };
 use serde_json::Value;
 
@@ -14,7 +14,6 @@ use super::{
     tree::{HiddenWrite, Tree, field_value},
 };
 use crate::{
-    MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD,
     data::conflict::{Conflict, ConflictPosition, DuplicateFilter, Settlement, Version},
     offline_edit::Duplicates,
 };
@@ -110,6 +109,18 @@ fn hidden_values<'a>(conflicts: impl Iterator<Item = LostValue<'a>>) -> HiddenVa
         hidden.insert(lost.cell.dot, lost.path.names());
     }
     hidden
+}
+
+/// Returns true if two values are equal at a path. If the path leads through something that is no
+/// object, it compares that: an edit inside a removed object must not show in a new one.
+fn is_same_at<'n>(old: &Value, new: &Value, mut names: impl Iterator<Item = &'n str>) -> bool {
+    match names.next().filter(|_| old.is_object() && new.is_object()) {
+        Some(name) => match (old.get(name), new.get(name)) {
+            (Some(old), Some(new)) => is_same_at(old, new, names),
+            (old, new) => old == new,
+        },
+        None => old == new,
+    }
 }
 
 /// The hidden writes of a map at one time.
@@ -279,15 +290,27 @@ impl<'a> MapConflicts<'a> {
         hidden_values(self.iter())
     }
 
-    /// Returns the times of the hidden writes, by which they are trimmed.
-    pub fn times(&self) -> impl Iterator<Item = Timestamp> {
-        let increments = self.hidden_numbers().map(|(_, number)| number.increments);
-        let cells = self
-            .writes
-            .iter()
-            .map(|write| write.entry.cell)
-            .chain(increments);
-        cells.map(|cell| cell.rank.time())
+    /// Returns the conflicts that stay when the map is stored again with these `fields`: those
+    /// whose visible value does not change (rule 14).
+    pub(super) fn unchanged_by(&self, map: &OrMapView<'_>, fields: &Patch) -> HiddenValues {
+        let mut values = BTreeMap::new();
+        let mut staying = hidden_values(self.iter().filter(|lost| {
+            let name = lost.path.field();
+            let [old, new] = values.entry(name).or_insert_with(|| {
+                let new = fields.replacement(name).cloned();
+                [field_value(map, name, self.now_ms), new]
+                    .map(|value| value.map(|value| (value.is_object(), value.into_json())))
+            });
+            let is_same = match (old, new) {
+                (Some((true, old)), Some((true, new))) => {
+                    is_same_at(old, new, lost.path.names().skip(1))
+                }
+                (old, new) => old == new,
+            };
+            is_same && lost.write.is_some_and(|write| !write.entry.is_creation())
+        }));
+        Duplicates::new(map.entity()).add_to(&mut staying);
+        staying
     }
 
     /// Returns the values that lost, and then the hidden increments. Redundant writes are left out.
@@ -388,7 +411,7 @@ impl<'a> MapConflicts<'a> {
                     && other.path.starts_with(&object.path)
             })
         };
-        self.cancel(write, |_, hidden| {
+        self.cancel(write, |hidden| {
             if !path.starts_with(&hidden.path) {
                 false
             } else if hidden.entry.is_creation() {
@@ -402,32 +425,8 @@ impl<'a> MapConflicts<'a> {
         }
     }
 
-    /// Cancels the hidden writes that are too many or too old. One stays if it becomes visible when
-    /// the winner expires.
-    pub(super) fn trim(&self, write: &mut OrMapWrite<'a>) {
-        let is_old = |cell: &Cell| {
-            self.now_ms.saturating_sub(cell.rank.time().unix_ms()) > MAX_CONFLICT_AGE_MS
-        };
-        self.cancel(write.edit(), |index, hidden| {
-            let outlives_winner = hidden
-                .winner
-                .is_some_and(|winner| winner.deadline() < hidden.entry.deadline());
-            !outlives_winner && (index >= MAX_CONFLICTS_PER_FIELD || is_old(hidden.entry.cell))
-        });
-        for (name, _) in self
-            .hidden_numbers()
-            .filter(|(_, number)| is_old(number.increments))
-        {
-            write.cancel_increments(Some(name));
-        }
-    }
-
-    /// Cancels the selected writes. `is_selected` also gets the index among those of one path.
-    fn cancel(
-        &self,
-        write: &mut OrMapWrite<'a>,
-        is_selected: impl Fn(usize, &HiddenWrite<'a>) -> bool,
-    ) {
+    /// Cancels the selected writes.
+    fn cancel(&self, write: &mut OrMapWrite<'a>, is_selected: impl Fn(&HiddenWrite<'a>) -> bool) {
         let duplicates = Duplicates::new(write.map().entity());
         // To cancel a duplicate of the winner would make the winner stale.
         let is_winner = |hidden: &HiddenWrite<'_>| {
@@ -438,9 +437,8 @@ impl<'a> MapConflicts<'a> {
         for writes in self.writes.chunk_by(|one, other| one.path == other.path) {
             let selected = writes
                 .iter()
-                .enumerate()
-                .filter(|(index, hidden)| is_selected(*index, hidden) && !is_winner(hidden));
-            let entries: Vec<_> = selected.map(|(_, hidden)| hidden.entry).collect();
+                .filter(|hidden| is_selected(hidden) && !is_winner(hidden));
+            let entries: Vec<_> = selected.map(|hidden| hidden.entry).collect();
             write.cancel(&writes[0].path, &entries);
         }
     }

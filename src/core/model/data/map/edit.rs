@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMapView, OrMapWrite, Timestamp};
+use grapevine_crdt::raw::{
+    Dot, Entity, FieldCell, HiddenValues, LazyOrMap, OrMapView, OrMapWrite, Timestamp,
+};
 
 use super::{
-    FieldValue, Map, MapConflicts, Patch,
+    FieldValue, Map, MapConflicts, Patch, has_conflicts,
     patch::{Creates, PatchWriter},
     tree::field_value,
 };
@@ -71,19 +73,54 @@ impl<'a> MapEdit<'a> {
             .then(|| field_value(&self.state.partial([name]), name, self.now_ms))?
     }
 
-    /// Deletes the map, and creates it with these fields. A protecting write keeps the deadline,
-    /// unless it has another one.
+    /// Deletes the map, and creates it with these fields. The conflicts of unchanged values stay. A
+    /// protecting write keeps the deadline, unless it has another one.
     #[must_use]
     pub fn put(&self, fields: &Patch, expires_ms: Option<u64>) -> Vec<FieldCell> {
-        if self.protected.is_some() {
-            let mut write = self.write();
+        let map = self.state.whole();
+        let staying = if self.exists && has_conflicts(self.entity) {
+            MapConflicts::from_view(map, self.now_ms).unchanged_by(map, fields)
+        } else {
+            HiddenValues::default()
+        };
+        let mut write = self.write();
+        write.keep(&staying);
+        let renews = if self.protected.is_some() {
             write.clear().create_map();
-            if expires_ms.is_some() && self.state.deadline() != Some(expires_ms.into()) {
-                write.expire(expires_ms.into());
-            }
-            return self.finish(&mut write, fields);
+            expires_ms.is_some()
+        } else {
+            write.reset(expires_ms.into()).create_map();
+            // The conflicts are in earlier generations, and must expire with the new map.
+            !staying.is_empty()
+        };
+        if renews && self.state.deadline() != Some(expires_ms.into()) {
+            write.expire(expires_ms.into());
         }
-        self.compacted(self.finish(self.write().reset(expires_ms.into()).create_map(), fields))
+        if !staying.is_empty() {
+            self.remove_others(&mut write, fields);
+        }
+        let cells = self.finish(&mut write, fields);
+        if self.protected.is_some() {
+            return cells;
+        }
+        self.compacted(cells)
+    }
+
+    /// Removes the visible fields that a put does not name. [`HiddenValues`] has only hashes of
+    /// names, so it could keep one of them.
+    fn remove_others(&self, write: &mut OrMapWrite<'_>, fields: &Patch) {
+        let protected = self.protected.unwrap_or_default();
+        write.removing(|write| {
+            let map = write.map();
+            for name in map.names(self.now_ms) {
+                if fields.replacement(name).is_none()
+                    && protected.iter().all(|field| field != name)
+                    && map.get(name, self.now_ms).is_some()
+                {
+                    write.remove(name);
+                }
+            }
+        });
     }
 
     /// Edits the map. It creates the map only if that is absent here, so a concurrent delete hides
@@ -144,14 +181,6 @@ impl<'a> MapEdit<'a> {
         let mut write = self.write();
         conflicts.settle(&lost, settlement, write.keep(&staying))?;
         Some(write.finish())
-    }
-
-    /// Cancels the conflicts that are too many or too old.
-    #[must_use]
-    pub fn trim(&self) -> Vec<FieldCell> {
-        let mut write = self.write();
-        MapConflicts::from_view(self.state.whole(), self.now_ms).trim(&mut write);
-        write.finish()
     }
 
     /// Deletes the map. That includes expired fields, which another node may have renewed. The

@@ -85,6 +85,14 @@ impl Patch {
             .any(|change| !matches!(change, Change::Remove))
     }
 
+    /// Returns the value by which the patch replaces the field `name` as a whole.
+    pub(super) fn replacement(&self, name: &str) -> Option<&FieldValue> {
+        match self.0.get(name)? {
+            Change::Replace(value) => Some(value),
+            Change::Remove | Change::Merge(_) => None,
+        }
+    }
+
     /// Returns the paths that a view must have for this patch.
     pub(super) fn paths(&self) -> impl Iterator<Item = Path<'_>> {
         self.0

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    MAX_CONFLICT_AGE_MS,
     data::conflict::{Conflict, Settlement},
     merged,
 };
@@ -176,11 +175,18 @@ proptest! {
     }
 
     #[test]
-    fn only_old_conflicts_are_trimmed_and_no_field_changes(entity in any_merged_map()) {
-        prop_assert_eq!(&edit(&entity, 0, 99, |map| map.trim()), &entity);
-        let trimmed = edit(&entity, 0, MAX_CONFLICT_AGE_MS + 99, |map| map.trim());
-        prop_assert_eq!(fields(&trimmed), fields(&entity));
-        prop_assert_eq!(MapConflicts::new(&trimmed, 0).times().count(), 0);
+    fn a_map_that_is_stored_again_keeps_its_fields_and_has_conflicts_as_before(
+        entity in any_merged_map(),
+    ) {
+        if let Some(map) = Map::read(&entity, 0) {
+            let stored = edit(&entity, 0, 99, |edit| edit.put(&map.fields().collect(), None));
+            prop_assert_eq!(fields(&stored), fields(&entity));
+            let has_value = |entity| {
+                let conflicts = MapConflicts::new(entity, 0);
+                conflicts.iter().any(|lost| !lost.describe().lost.value.is_object())
+            };
+            prop_assert!(!has_value(&entity) || MapConflicts::new(&stored, 0).count() > 0);
+        }
     }
 
     #[test]

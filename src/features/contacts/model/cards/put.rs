@@ -16,7 +16,10 @@ use super::{
     tag::{CardRead, CardTag, fact, facts},
 };
 use crate::{
-    editing::edits::{ContactEdit, WriteStamp, diff_view},
+    editing::{
+        edits::{ContactEdit, WriteStamp, diff_view},
+        moved_conflicts::{keep_unchanged, limit},
+    },
     fields::{
         attributes::{
             Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, NAME, is_bookkeeping,
@@ -129,6 +132,10 @@ impl CardWrite {
             &mut cells,
             Some(stale),
         );
+        if !is_new && entity.has_conflicts() {
+            limit(entity, &mut cells);
+            keep_unchanged(entity, &mut cells, &before_deletion(entity));
+        }
         self.sender
             .add_receipt(entity, (&read, sent), &mut cells, stamp);
         (cells, change)

@@ -1,12 +1,9 @@
 //! The laws of conflicts: no unseen value is lost silently, every node lists the same conflicts,
-//! and resolving or trimming conflicts takes effect on every node.
+//! and resolving conflicts takes effect on every node.
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
-};
-use grapevine_model::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp, Value};
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value as Json, json};
 
@@ -70,7 +67,6 @@ enum Step {
     Delete(usize),
     Merge(usize, usize),
     Settle(usize, prop::sample::Index, bool),
-    Trim(usize),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -86,9 +82,8 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (replica.clone(), contact).prop_map(|(replica, contact)| Step::Put(replica, contact)),
         1 => replica.clone().prop_map(Step::Delete),
         2 => (replica.clone(), replica.clone()).prop_map(|(from, to)| Step::Merge(from, to)),
-        1 => (replica.clone(), any::<prop::sample::Index>(), any::<bool>())
+        1 => (replica, any::<prop::sample::Index>(), any::<bool>())
             .prop_map(|(replica, which, choose)| Step::Settle(replica, which, choose)),
-        1 => replica.prop_map(Step::Trim),
     ]
 }
 
@@ -128,13 +123,6 @@ fn run(steps: Vec<Step>) -> ([Entity; REPLICAS], Vec<Vec<FieldCell>>) {
                 let id = &which.get(&found).id;
                 let cells = settled(&entities[replica], id, settlement, written(replica, seq));
                 (replica, cells.expect("the conflict was just listed"))
-            }
-            Step::Trim(replica) => {
-                let far = Timestamp::from_unix_ms(2 * MAX_CONFLICT_AGE_MS);
-                (
-                    replica,
-                    trim(&entities[replica], written(replica, seq).dot, far),
-                )
             }
         };
         merge(&mut entities[replica], &cells);
@@ -261,152 +249,6 @@ proptest! {
             }
         }
     }
-}
-
-/// Returns a contact whose note was edited by `edits` nodes, none of which had seen another edit.
-fn conflicted(edits: u8) -> Entity {
-    let mut base = Entity::default();
-    put(&mut base, &json!({"name": "Ada"}), stamp(200, 1));
-    let mut all = base.clone();
-    for replica in 1..=edits {
-        let mut here = base.clone();
-        let note = format!("note {replica}");
-        put(
-            &mut here,
-            &json!({"name": "Ada", "note": note}),
-            stamp(replica, u64::from(replica)),
-        );
-        all.merge(&here);
-    }
-    all
-}
-
-const NOW: Timestamp = Timestamp::from_unix_ms(10_000);
-
-#[test]
-fn two_nodes_that_trim_at_the_same_time_keep_the_same_latest_conflicts() {
-    let original = conflicted(40);
-    assert_eq!(count(&original), 39);
-    let visible = read_contact(ID, &original).expect("the contact is visible");
-    let trims = [201, 202].map(|replica| trim(&original, stamp(replica, 9).dot, NOW));
-    let mut nodes = [original.clone(), original.clone()];
-    for (node, cells) in nodes.iter_mut().zip(&trims) {
-        merge(node, cells);
-        assert_eq!(count(node), MAX_CONFLICTS_PER_FIELD);
-        assert_eq!(trim(node, stamp(201, 10).dot, NOW), []);
-    }
-    let [one, other] = nodes;
-    let forth = merged(&one, &other);
-    let back = merged(&other, &one);
-    assert_eq!(forth, back);
-    assert_eq!(
-        conflicts(&forth),
-        conflicts(&original)[..MAX_CONFLICTS_PER_FIELD]
-    );
-    assert_eq!(trim(&forth, stamp(201, 11).dot, NOW), []);
-    let after = read_contact(ID, &forth).expect("the contact is visible");
-    assert_eq!(after.note, visible.note);
-    assert_eq!(after.updated_at, visible.updated_at, "trimming is no edit");
-    // A node that still holds the trimmed values does not bring them back.
-    assert_eq!(merged(&forth, &original), forth);
-    // The next edit also removes the markers of the trimming.
-    let mut edited = forth;
-    put(
-        &mut edited,
-        &json!({"name": "Ada", "note": "settled"}),
-        stamp(203, 99),
-    );
-    assert_eq!(count(&edited), 0);
-    let note = FieldKey::Attribute("note".to_owned());
-    assert_eq!(
-        edited
-            .field(&note)
-            .expect("the field was written")
-            .cells()
-            .count(),
-        1
-    );
-}
-
-#[test]
-fn old_conflicts_are_trimmed_and_newer_ones_stay() {
-    let original = conflicted(4);
-    let at = |note: u64| Timestamp::from_unix_ms(1_000 + note + MAX_CONFLICT_AGE_MS);
-    assert_eq!(trim(&original, stamp(201, 1).dot, at(1)), []);
-    let mut node = original.clone();
-    let cells = trim(&original, stamp(201, 1).dot, at(3));
-    merge(&mut node, &cells);
-    let retained: Vec<Json> = conflicts(&node)
-        .into_iter()
-        .map(|conflict| conflict.lost.value)
-        .collect();
-    assert_eq!(retained, [json!("note 3")]);
-}
-
-#[test]
-fn trimming_does_not_revive_a_contact_or_override_an_unseen_edit() {
-    let original = conflicted(40);
-    let trimming = trim(&original, stamp(201, 1).dot, NOW);
-    let mut deleted = original.clone();
-    let cells = edits::delete(&deleted, stamp(202, 1));
-    merge(&mut deleted, &cells);
-    merge(&mut deleted, &trimming);
-    assert!(!deleted.is_visible());
-    let mut edited = original;
-    put(
-        &mut edited,
-        &json!({"name": "Ada", "note": "later"}),
-        stamp(202, 41),
-    );
-    merge(&mut edited, &trimming);
-    let contact = read_contact(ID, &edited).expect("the contact is visible");
-    assert_eq!(contact.note.as_deref(), Some("later"));
-    assert_eq!(contact.conflicts, 0);
-}
-
-/// A client can send an edit without having seen an earlier write of the same replica. A context
-/// that covers the later write covers the earlier one too, so they can only be trimmed together.
-#[test]
-fn a_conflict_stays_if_trimming_it_would_also_trim_a_newer_one() {
-    let mut entity = Entity::default();
-    put(&mut entity, &json!({"name": "Ada"}), stamp(200, 1));
-    let note = |replica: u8, seq: u64, rank_ms: u64| FieldCell {
-        field: FieldKey::Attribute("note".to_owned()),
-        cell: Cell {
-            rank: Rank::at(Timestamp::from_unix_ms(rank_ms)),
-            dot: stamp(replica, seq).dot,
-            seen: CausalContext::default(),
-            value: Value::Bytes(format!("{replica}/{seq}").into_bytes()),
-        },
-    };
-    let now = Timestamp::from_unix_ms(3 * MAX_CONFLICT_AGE_MS);
-    let fresh = now.unix_ms() - 1;
-    // The first two are recent: the winning value and a conflict. The others are old: three of the
-    // same replicas, before and after the recent writes, and one of another replica.
-    let cells = [
-        note(1, 3, fresh),
-        note(2, 3, fresh - 1),
-        note(1, 2, 5),
-        note(1, 7, 6),
-        note(2, 9, 7),
-        note(3, 1, 8),
-    ];
-    merge(&mut entity, &cells);
-    let trimming = trim(&entity, stamp(2, 20).dot, now);
-    merge(&mut entity, &trimming);
-    let left: Vec<Json> = conflicts(&entity)
-        .into_iter()
-        .map(|conflict| conflict.lost.value)
-        .collect();
-    assert_eq!(left, [json!("2/3"), json!("2/9"), json!("1/7")]);
-    assert_eq!(
-        read_contact(ID, &entity)
-            .expect("the contact is visible")
-            .note
-            .as_deref(),
-        Some("1/3")
-    );
-    assert_eq!(trim(&entity, stamp(2, 21).dot, now), []);
 }
 
 /// Each node garbage-collects the tombstone at another time, so no node may list it.

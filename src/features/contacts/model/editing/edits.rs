@@ -1,11 +1,18 @@
 //! Edits of contacts: computes the cells of one write from the current and the wanted state. Only
 //! what [differs](difference) is written.
 
+use std::collections::BTreeSet;
+
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, LwwMapView, Timestamp, VersionVector};
 use grapevine_model::{Difference, difference, merged};
 use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
-use super::draft::ContactDraft;
+use super::{
+    conflicts::{lost_values, split_named},
+    draft::ContactDraft,
+    moved_conflicts::{self, unchanged_conflicts},
+};
 use crate::{
     Region,
     contact::{Contact, encode_time},
@@ -18,7 +25,7 @@ use crate::{
         entries::{Entry, combined, complete_write, editable, rewrite_removed_twins},
         membership::Membership,
         name_parts::{NameParts, NamePartsExt as _},
-        photo::view::photos,
+        photo::view::{PHOTO, photos},
         raw_property::RAW_PREFIX,
     },
     read_contact,
@@ -68,10 +75,45 @@ pub enum Creation {
 }
 
 /// Replaces the fields of the contact with `draft`. If the contact is visible, its photo and the
-/// vCard properties that are kept for export stay.
+/// vCard properties that are kept for export stay, and so do the conflicts of unchanged values.
 #[must_use]
 pub fn put(entity: &Entity, draft: &ContactDraft, stamp: WriteStamp<'_>) -> ContactEdit {
-    let mut target = draft_attributes(entity, draft, stamp.region);
+    diff(
+        entity,
+        replaced_attributes(entity, draft, stamp.region),
+        stamp,
+    )
+}
+
+/// Like [`put`], for a `draft` that is the result of the merge patch `patch`. It also settles the
+/// conflicts of each value that `patch` names, changed or not.
+#[must_use]
+pub fn patch(
+    entity: &Entity,
+    (draft, patch): (&ContactDraft, &Json),
+    stamp: WriteStamp<'_>,
+) -> Vec<FieldCell> {
+    let target = replaced_attributes(entity, draft, stamp.region);
+    let named: BTreeSet<String> = lost_values(entity)
+        .into_iter()
+        .filter(|value| {
+            let (field, element) = split_named(&value.attribute, [&value.bytes[..]].into_iter());
+            match (patch.get(field), element) {
+                (Some(Json::Object(elements)), Some(element)) => elements.contains_key(&element),
+                (change, _) => change.is_some() && value.attribute != PHOTO,
+            }
+        })
+        .map(|value| value.attribute)
+        .collect();
+    diff_settling(entity, target, &named, stamp).0
+}
+
+fn replaced_attributes(
+    entity: &Entity,
+    draft: &ContactDraft,
+    region: Option<Region>,
+) -> Attributes {
+    let mut target = draft_attributes(entity, draft, region);
     if entity.is_visible() {
         keep(entity, &mut target, &[RAW_PREFIX, SOURCE, REQUEST]);
         if draft.removes_photo {
@@ -80,7 +122,7 @@ pub fn put(entity: &Entity, draft: &ContactDraft, stamp: WriteStamp<'_>) -> Cont
             }
         }
     }
-    diff(entity, target, stamp)
+    target
 }
 
 /// Creates the contact once, however often the request is repeated. `request_hash` is a hash of the
@@ -188,14 +230,36 @@ pub(crate) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) 
 }
 
 /// Returns the cells of the write `stamp` after which `entity` shows only `target` and the
-/// bookkeeping.
+/// bookkeeping. The conflicts of unchanged values stay.
 pub(crate) fn diff(entity: &Entity, target: Attributes, stamp: WriteStamp<'_>) -> ContactEdit {
+    diff_settling(entity, target, &BTreeSet::new(), stamp)
+}
+
+/// Like [`diff`], and writes the attributes in `settled` even if they do not change.
+fn diff_settling(
+    entity: &Entity,
+    target: Attributes,
+    settled: &BTreeSet<String>,
+    stamp: WriteStamp<'_>,
+) -> ContactEdit {
     let entries = Entry::read_all(entity);
-    let (mut cells, change) = diff_view(&editable(entity, &entries), target, stamp);
+    let view = editable(entity, &entries);
+    let map = LwwMapView::new(&view);
+    let settling = settled.iter().flat_map(|name| match target.get(name) {
+        Some(bytes) => map.set(name, bytes, stamp.dot, stamp.time),
+        None => map.unset(name, stamp.dot, stamp.time),
+    });
+    let mut settling: Vec<_> = settling.collect();
+    let (mut cells, change) = diff_view(&view, target, stamp);
+    settling.retain(|new| cells.iter().all(|cell| cell.field != new.field));
+    cells.extend(settling);
     if change == Change::Updated {
         rewrite_removed_twins(entity, &entries, &mut cells, stamp.dot);
     }
     complete_write(entity, &entries, &mut cells, None);
+    let mut staying = unchanged_conflicts(entity, &cells, entity);
+    staying.retain(|value| !settled.contains(&value.attribute));
+    moved_conflicts::keep(entity, &mut cells, staying);
     (cells, change)
 }
 

@@ -12,8 +12,10 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    conflicts::lost_values,
     draft::{ContactDraft, check_scalar},
     edits::{WriteStamp, diff, draft_attributes, keep},
+    moved_conflicts,
 };
 use crate::{
     contact::read_draft,
@@ -22,8 +24,8 @@ use crate::{
             ADDED_PREFIX, Attributes, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE,
             encode_value, visible_text, with_edit_time,
         },
-        element::{ElementDraft, Kind},
-        entries::{Entry, complete_write, editable},
+        element::{Element, ElementDraft, Kind},
+        entries::{Entry, complete_write, editable, visible},
         membership::Membership,
         raw_property::{RAW_PREFIX, RawProperty, is_within_limits},
         rules::InvalidField,
@@ -101,8 +103,8 @@ impl MergeRecord {
 
 /// Returns the cells that merge the contact `other` into the contact `entity`. They add what
 /// `entity` lacks: single values, the note, phones, e-mail, web and postal addresses,
-/// groups, and the vCard properties that are kept for export. `other_id` is the id of `other`, and
-/// `stamp` has the dot and the time of the write.
+/// groups, and the vCard properties that are kept for export. The result has the conflicts of both.
+/// `other_id` is the id of `other`, and `stamp` has the dot and the time of the write.
 pub fn merge_into(
     entity: &Entity,
     other_id: &str,
@@ -150,7 +152,27 @@ pub fn merge_into(
         let record = encode_value(MergeRecord::FORMAT, &record);
         target.insert(format!("{ADDED_PREFIX}{other_id}"), record);
     }
-    Ok(diff(entity, target, stamp).0)
+    let mut conflicts = lost_values(entity);
+    for value in lost_values(other) {
+        let attribute = merged_attribute(other, &value.attribute, &target);
+        conflicts.push(value.merged_from(other_id, attribute));
+    }
+    let mut cells = diff(entity, target, stamp).0;
+    moved_conflicts::keep(entity, &mut cells, conflicts);
+    Ok(cells)
+}
+
+/// Returns the name in `target` of an attribute of the contact `other`. A merge gives the elements
+/// new ids.
+fn merged_attribute(other: &Entity, attribute: &str, target: &Attributes) -> String {
+    let element = Kind::from_attribute(attribute).and_then(|(kind, id)| {
+        let content = Element::decode(id, visible(other).get(attribute)?)?.content;
+        let elements = target.iter().map(|(name, bytes)| (&**name, &**bytes));
+        let mut elements = Element::from_attributes(elements, kind).into_iter();
+        let same = elements.find(|element| element.content == content)?;
+        Some(kind.attribute(&same.id))
+    });
+    element.unwrap_or_else(|| attribute.to_owned())
 }
 
 /// Returns the cells that undo the merge of the contact `other_id` into `entity`. They delete the
@@ -178,6 +200,15 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
     let cells = removed.flat_map(|(name, _)| map.unset(name, stamp.dot, stamp.time));
     let mut cells = with_edit_time(entity, cells.chain(note).collect());
     complete_write(entity, &entries, &mut cells, None);
+    // The conflicts that came with the other contact leave with it. All others stay.
+    for (value, _) in moved_conflicts::read_all(entity) {
+        if value.is_merged_from(other_id) {
+            moved_conflicts::cancel_moved(entity, &mut cells, &value, stamp.dot);
+        }
+    }
+    let mut staying = lost_values(entity);
+    staying.retain(|value| !value.is_merged_from(other_id));
+    moved_conflicts::keep(entity, &mut cells, staying);
     cells
 }
 

@@ -4,17 +4,28 @@
 //! leave out an earlier write of a replica. So the next edit replaces both cells, although the
 //! person saw only Ann's. That edit therefore *moves* Bob's note to an attribute of its own. There
 //! it stays a conflict, with its time and its author, until a marker cancels it.
+//!
+//! A write that stores the other values again moves conflicts in the same way, for example one that
+//! restores a contact. A merge moves them to the remaining contact.
+
+use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, HiddenValues, Rank,
-    SINGLE_VALUE_PREFIX, Timestamp, Value,
+    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, HiddenValues, MAX_CONFLICTS,
+    Rank, SINGLE_VALUE_PREFIX, Seq, Value,
 };
-use grapevine_model::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, merged};
+use grapevine_model::merged;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::conflicts::{ConflictPosition, lost_values};
-use crate::fields::attributes::{encode_value, stored_field};
+use super::conflicts::{ConflictPosition, json_value, lost_values};
+use crate::{
+    fields::{
+        attributes::{MERGED_PREFIX, encode_value, stored_field},
+        entries::visible,
+    },
+    undo::trash::before_deletion,
+};
 
 const FORMAT: u8 = 1;
 
@@ -22,8 +33,8 @@ const FORMAT: u8 = 1;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LostValue {
     /// The attribute that gets the value if somebody chooses it.
-    pub(super) attribute: String,
-    /// The attribute that had its cell. It differs for a twin.
+    pub(crate) attribute: String,
+    /// The attribute that had its cell. It differs for a twin, and for a merged contact.
     pub(super) source: String,
     pub(super) rank: Rank,
     pub(super) dot: Dot,
@@ -37,6 +48,23 @@ impl LostValue {
             attribute: self.source.clone(),
             order: core::cmp::Reverse((self.rank, self.dot)),
         }
+    }
+
+    /// Returns the value as a conflict of `attribute`, in the contact that the contact `id` is
+    /// merged into.
+    pub(super) fn merged_from(self, id: &str, attribute: String) -> Self {
+        Self {
+            source: format!("{MERGED_PREFIX}{id}/{}", self.attribute),
+            attribute,
+            // The dot is from another partition. No reader of this contact has observed it.
+            dot: Dot::new(self.dot.replica, Seq::new(u64::MAX)),
+            ..self
+        }
+    }
+
+    /// Returns true for a result of [`Self::merged_from`] with this `id`.
+    pub(super) fn is_merged_from(&self, id: &str) -> bool {
+        self.source.starts_with(&format!("{MERGED_PREFIX}{id}/"))
     }
 
     fn key(&self) -> FieldKey {
@@ -70,7 +98,7 @@ pub(super) fn read_all(entity: &Entity) -> impl Iterator<Item = (LostValue, &Fie
         })
 }
 
-fn written<'a>(cells: &'a [FieldCell], attribute: &str) -> Option<&'a Cell> {
+pub(crate) fn written<'a>(cells: &'a [FieldCell], attribute: &str) -> Option<&'a Cell> {
     let found = cells
         .iter()
         .find(|cell| cell.field.attribute() == Some(attribute));
@@ -110,21 +138,89 @@ pub(super) fn cancel_moved(
     }
 }
 
-/// Changes the `cells` of a write so that these `values` stay conflicts.
-pub(super) fn keep(entity: &Entity, cells: &mut Vec<FieldCell>, values: Vec<LostValue>) {
+/// Changes the `cells` of a write so that these `values` are conflicts after it.
+pub(crate) fn keep(entity: &Entity, cells: &mut Vec<FieldCell>, values: Vec<LostValue>) {
     let Some(dot) = cells.first().map(|first| first.cell.dot) else {
         return;
     };
+    if values.is_empty() {
+        return;
+    }
     let after = merged(entity, cells);
+    let removed = entity.removed();
     for value in values {
         let key = value.key();
         cells.retain(|cell| cell.field != key);
-        if value.has_cell(entity) && !value.has_cell(&after) {
+        let field = entity.field(&key);
+        // A cell that a removal covers may be garbage-collected on other nodes.
+        let has_moved = field
+            .map(Field::winner)
+            .is_some_and(|cell| cell.bytes().is_some() && !removed.covers(cell.dot));
+        if !has_moved && !value.has_cell(&after) {
             let bytes = Value::Bytes(encode_value(FORMAT, &value));
-            let seen = entity.field(&key).map(Field::seen).unwrap_or_default();
+            let seen = field.map(Field::seen).unwrap_or_default();
             cells.push(FieldCell::new(key, value.rank, dot, seen, bytes));
         }
     }
+}
+
+/// Keeps the [`unchanged_conflicts`] of `before`.
+pub(crate) fn keep_unchanged(entity: &Entity, cells: &mut Vec<FieldCell>, before: &Entity) {
+    let values = unchanged_conflicts(entity, cells, before);
+    keep(entity, cells, values);
+}
+
+/// Returns the conflicts of `before` whose visible value is the same after the `cells` of a write
+/// to `entity` (rule 14). `before` is the contact as it is, or a state that the write restores.
+pub(crate) fn unchanged_conflicts(
+    entity: &Entity,
+    cells: &[FieldCell],
+    before: &Entity,
+) -> Vec<LostValue> {
+    if cells.is_empty() || !before.has_conflicts() {
+        return Vec::new();
+    }
+    let states = [visible(before), visible(&merged(entity, cells))];
+    let mut values = lost_values(before);
+    values.retain(|LostValue { attribute, .. }| {
+        let [old, new] = states
+            .each_ref()
+            .map(|state| Some(json_value(attribute, state.get(attribute)?)));
+        old == new
+    });
+    values
+}
+
+/// Lets the `cells` of a write cancel the oldest conflicts of their attributes, if these have too
+/// many.
+pub(crate) fn limit(entity: &Entity, cells: &mut Vec<FieldCell>) {
+    if cells.is_empty() || !entity.has_conflicts() {
+        return;
+    }
+    let after = merged(entity, cells);
+    let mut values = lost_values(&after);
+    values.retain(|value| written(cells, &value.attribute).is_some());
+    let (staying, excess) = split_at_limit(values.clone(), cells[0].cell.dot);
+    for value in excess {
+        cancel([entity, &after], cells, &value, &values);
+    }
+    keep(entity, cells, staying);
+}
+
+/// Returns the conflicts that stay after the write `dot`, and those that are too many. The value of
+/// that write stays however old it is, because its writer is told that it is a conflict.
+fn split_at_limit(mut values: Vec<LostValue>, dot: Dot) -> (Vec<LostValue>, Vec<LostValue>) {
+    values.sort_by_cached_key(|value| {
+        let order = value.position().order;
+        (value.attribute.clone(), value.dot != dot, order)
+    });
+    values.dedup_by_key(|value| value.position());
+    let mut counts = BTreeMap::new();
+    values.into_iter().partition(|value| {
+        let count = counts.entry(value.attribute.clone()).or_insert(0);
+        *count += 1;
+        *count <= MAX_CONFLICTS
+    })
 }
 
 /// Completes the `cells` of an offline edit. It settles the conflicts that the person saw as values
@@ -136,11 +232,12 @@ pub(super) fn complete_edit(
     is_observed: &dyn Fn(Dot) -> bool,
 ) {
     let after = merged(entity, cells);
-    if !entity.has_conflicts() && !after.has_conflicts() {
+    if cells.is_empty() || (!entity.has_conflicts() && !after.has_conflicts()) {
         return;
     }
     let remaining = lost_values(&after);
-    let mut values = [lost_values(entity), remaining.clone()].concat();
+    // An edit that brings a deleted contact back also brings back its conflicts.
+    let mut values = [lost_values(&before_deletion(entity)), remaining.clone()].concat();
     values.retain(|value| written(cells, &value.attribute).is_some());
     let (settled, staying): (Vec<_>, Vec<_>) = values.into_iter().partition(|value| {
         let is_removed = written(cells, &value.attribute)
@@ -152,17 +249,23 @@ pub(super) fn complete_edit(
             is_observed(value.dot)
         }
     });
-    for value in settled {
-        cancel(&after, cells, &value, &remaining);
+    let (staying, excess) = split_at_limit(staying, cells[0].cell.dot);
+    for value in settled.into_iter().chain(excess) {
+        cancel([entity, &after], cells, &value, &remaining);
     }
     keep(entity, cells, staying);
 }
 
 /// Lets `cells` cancel a value that is left in `after` only because of its causal context. Other
 /// cells of its replica may go with it, if they are among the `conflicts` and so can move.
-fn cancel(after: &Entity, cells: &mut Vec<FieldCell>, value: &LostValue, conflicts: &[LostValue]) {
+fn cancel(
+    [entity, after]: [&Entity; 2],
+    cells: &mut Vec<FieldCell>,
+    value: &LostValue,
+    conflicts: &[LostValue],
+) {
     let dot = cells[0].cell.dot;
-    cancel_moved(after, cells, value, dot);
+    cancel_moved(entity, cells, value, dot);
     let Some(field) = stored_field(after, &value.source) else {
         return;
     };
@@ -187,19 +290,4 @@ fn cancel(after: &Entity, cells: &mut Vec<FieldCell>, value: &LostValue, conflic
             new.cell.seen.insert(cell.dot);
         }
     }
-}
-
-/// Returns the cells of the write `dot` that cancels the moved conflicts beyond the limits.
-pub(crate) fn trim(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
-    let mut values: Vec<_> = read_all(entity).collect();
-    values.sort_by_key(|(value, _)| (value.attribute.clone(), value.position().order));
-    values
-        .chunk_by(|(one, _), (other, _)| one.attribute == other.attribute)
-        .flat_map(|values| values.iter().enumerate())
-        .filter(|(index, (value, _))| {
-            let age_ms = now.unix_ms().saturating_sub(value.rank.time().unix_ms());
-            *index >= MAX_CONFLICTS_PER_FIELD || age_ms > MAX_CONFLICT_AGE_MS
-        })
-        .map(|(_, (value, field))| value.marker(field, dot))
-        .collect()
 }

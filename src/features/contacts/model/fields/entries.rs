@@ -32,5 +32,4 @@ pub(crate) use parts::{is_entry, rebase};
 pub(crate) use revision::part_writes;
 pub use view::with_visible_ids;
 pub(crate) use view::{combined, editable, last_values, plain_value, visible};
-pub use write::trim_conflicts;
 pub(crate) use write::{StaleRead, complete_write, rewrite_removed_twins};

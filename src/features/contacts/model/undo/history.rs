@@ -13,13 +13,14 @@ use grapevine_crdt::raw::{Entity, Field, FieldCell, LwwMapView, ReplicaId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::trash::is_deleted_group;
+use super::trash::{before_deletion, is_deleted_group};
 use crate::{
     editing::{
         authors::author_of,
         conflicts::{json_value, split_named},
         edits::{WriteStamp, delete, diff},
         merge::MergeRecord,
+        moved_conflicts::keep_unchanged,
     },
     fields::{
         attributes::{ADDED_PREFIX, AUTHORS, Attributes, NAME, is_bookkeeping},
@@ -191,8 +192,8 @@ pub fn field_changes<'v>(
 }
 
 /// Returns the cells of the write `stamp` that restores a deleted contact to its last state: from
-/// the cells that `entity` still holds, else from the `version` that deleted it. `None` if neither
-/// has the state.
+/// the cells that `entity` still holds, with their conflicts, else from the `version` that deleted
+/// it. `None` if neither has the state.
 #[must_use]
 pub fn restore(
     entity: &Entity,
@@ -224,5 +225,6 @@ pub fn restore(
             cell.rank = stored.rank;
         }
     }
+    keep_unchanged(entity, &mut cells, &before_deletion(entity));
     Some(cells)
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Entity, FieldCell};
+use grapevine_crdt::raw::{Entity, FieldCell, SINGLE_VALUE_PREFIX};
 
 use crate::{
     editing::{
         edits::{WriteStamp, diff},
         merge::{has_merged, merged_into, release_merged},
+        moved_conflicts::{keep, unchanged_conflicts, written},
     },
     fields::{
         attributes::{
@@ -42,7 +43,13 @@ fn groups(entity: &Entity) -> (BTreeSet<String>, BTreeSet<String>) {
 /// Returns the cells of the write `stamp` after which `entity` shows what `backup` shows.
 #[must_use]
 pub fn recover(entity: &Entity, backup: &Entity, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
-    let mut cells = diff(entity, visible(backup), stamp).0;
+    let mut target = visible(backup);
+    target.retain(|name, _| !name.starts_with(SINGLE_VALUE_PREFIX));
+    let mut cells = diff(entity, target, stamp).0;
+    // A conflict that was settled since the backup stays settled, unless its value is recovered.
+    let mut recovered = unchanged_conflicts(entity, &cells, backup);
+    recovered.retain(|value| !entity.is_visible() || written(&cells, &value.attribute).is_some());
+    keep(entity, &mut cells, recovered);
     // The values of later merges are gone now, so those contacts count as missing.
     for other in merged_into(entity).filter(|other| !has_merged(backup, other)) {
         let released = release_merged(entity, other, stamp);

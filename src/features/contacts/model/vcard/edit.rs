@@ -16,6 +16,7 @@ use crate::{
         draft::{ContactDraft, check_scalar},
         edits::{Change, ContactEdit, WriteStamp, diff, draft_attributes, keep},
         merge::{NOTE, SINGLE, appended_note},
+        moved_conflicts::keep_unchanged,
     },
     fields::{
         attributes::{
@@ -303,7 +304,10 @@ fn write(
     for photo in photos(&state).filter(|_| !has_new_photo) {
         keep(&state, &mut target, &[&photo]);
     }
-    let (cells, change) = diff(entity, target, stamp);
+    let (mut cells, change) = diff(entity, target, stamp);
+    if !entity.is_visible() {
+        keep_unchanged(entity, &mut cells, &state);
+    }
     // An import of our own export can change only bookkeeping. That is not worth a write.
     if change == Change::Updated && is_same_for_users(&owner.id, entity, &cells, card) {
         return Ok((Vec::new(), Change::Unchanged));

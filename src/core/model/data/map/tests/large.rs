@@ -223,7 +223,8 @@ proptest! {
             if is_put { map.put(&patch(&change(4, "a")), None) } else { map.delete() }
         });
         let Some(cells) = OrMapView::new(&plain).compacted_write(dot(0, end_ms)) else {
-            prop_assert!(!is_put);
+            // A put leaves only conflicts.
+            prop_assert!(!is_put || MapConflicts::new(&plain, end_ms).count() > 0);
             return Ok(());
         };
         prop_assert!(cells.iter().all(|cell| cell.check().is_ok()));

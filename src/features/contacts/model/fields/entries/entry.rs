@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{CausalContext, Cell, Dot, Entity, Field};
+use grapevine_crdt::raw::{CausalContext, Cell, Entity, Field};
 
 use super::{
     parts::LABEL,
@@ -16,8 +16,6 @@ pub(crate) struct Entry<'a> {
     pub(crate) attribute: &'a str,
     pub(crate) field: &'a Field,
     pub(super) revision: Revision,
-    /// The cells beside the winner that add a change to the value.
-    pub(super) sources: Vec<Dot>,
     /// The cells that are conflicts, because a later one has changed the same part.
     pub(crate) lost: Vec<&'a Cell>,
     /// The hidden entries with the same content.
@@ -33,7 +31,6 @@ impl<'a> Entry<'a> {
     /// Begins with the latest cell, and adds each other one that fits.
     fn from_field(attribute: &'a str, field: &'a Field) -> Option<Self> {
         let mut revision = Revision::from_cell(attribute, field.winner())?;
-        let mut sources = Vec::new();
         let values = field.conflicts().iter();
         let mut lost: Vec<&Cell> = values.filter(|cell| cell.bytes().is_some()).collect();
         // A cell can settle a conflict between two later ones. These fit in the second pass.
@@ -43,9 +40,6 @@ impl<'a> Entry<'a> {
                 let Some(merged) = earlier.and_then(|earlier| revision.merge(&earlier)) else {
                     return true;
                 };
-                if merged.parts != revision.parts {
-                    sources.push(cell.dot);
-                }
                 revision = merged;
                 false
             });
@@ -54,7 +48,6 @@ impl<'a> Entry<'a> {
             attribute,
             field,
             revision,
-            sources,
             lost,
             twins: Vec::new(),
         })

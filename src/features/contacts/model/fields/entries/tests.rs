@@ -3,10 +3,10 @@
 use grapevine_crdt::raw::{
     Dot, Entity, FieldCell, OfflineWrite, Rank, ReplicaId, Seq, Timestamp, VersionVector,
 };
-use grapevine_model::{EditOutcome, EntityVersion, MAX_CONFLICT_AGE_MS, merged};
+use grapevine_model::{EditOutcome, EntityVersion, merged};
 use serde_json::{Value as Json, json};
 
-use super::{trim_conflicts, with_visible_ids};
+use super::with_visible_ids;
 use crate::{
     CardVersion, ContactDraft, ContactVersion, Settlement, WriteStamp,
     cards::{CardCondition, CardSender, CardTag, CardWrite, Program, SentCard, served_card},
@@ -124,10 +124,9 @@ fn join(one: &Entity, other: &Entity) -> Entity {
     merged(one, &other.delta(&VersionVector::default()))
 }
 
-/// Trims all old conflicts, and collects the garbage.
+/// Collects the garbage.
 pub(super) fn aged(entity: &Entity) -> Entity {
-    let now = Timestamp::from_unix_ms(2 * MAX_CONFLICT_AGE_MS);
-    let mut entity = merged(entity, &trim_conflicts(entity, at(200).dot, now));
+    let mut entity = entity.clone();
     let stable = (0..=u8::MAX).map(|time| (at(time).dot.replica, Seq::new(1_000)));
     entity.collect(&stable.collect());
     entity

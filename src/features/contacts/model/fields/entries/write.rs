@@ -1,15 +1,14 @@
-//! Completes the writes to entries, and trims conflicts without losing a part that is shown.
+//! Completes the writes to entries.
 //!
 //! The [parent module](super) has an example, and explains *twins*. The *provenance* of a value
-//! says which write last changed each of its parts. A *source* is a cell that is not the latest in
-//! its field, but gives the shown value one of its parts.
+//! says which write last changed each of its parts.
 
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMapView, Timestamp, Value,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMapView, Value,
 };
-use grapevine_model::{merged, trim};
+use grapevine_model::merged;
 
 use super::{
     Entry, is_entry,
@@ -214,34 +213,4 @@ pub(crate) fn rewrite_removed_twins(
             cells.extend(LwwMapView::new(entity).set(entry.attribute, &value, dot, time));
         }
     }
-}
-
-/// Like [`trim`], for a contact. Law: the contact shows the same values afterwards.
-#[must_use]
-pub fn trim_conflicts(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
-    let entries = Entry::read_combined(entity);
-    let entry_of = |key: &FieldKey| {
-        let mut all = entries.iter().flat_map(Entry::with_twins);
-        all.find(|entry| key.attribute() == Some(entry.attribute))
-    };
-    let mut trimmable = entity.clone();
-    trimmable.retain(|key, cell| match entry_of(key) {
-        Some(entry) => !entry.sources.contains(&cell.dot),
-        None => key.attribute() != Some(CREATED) || !has_twins(&entries),
-    });
-    let moved = moved_conflicts::trim(entity, dot, now);
-    trimmable.retain(|key, _| moved.iter().all(|marker| marker.field != *key));
-    let mut markers = trim(&trimmable, dot, now);
-    // A marker also covers the earlier writes of each replica, and one of them may be a source.
-    let trimmed = merged(entity, &markers);
-    markers.retain(|marker| {
-        entry_of(&marker.field).is_none_or(|old| {
-            Entry::read(&trimmed, old.attribute).is_some_and(|new| {
-                new.revision.parts == old.revision.parts
-                    && new.revision.uniqueness() == old.revision.uniqueness()
-            })
-        })
-    });
-    markers.extend(moved);
-    markers
 }
