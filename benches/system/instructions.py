@@ -69,7 +69,7 @@ def over_http(node, next_request, tokens=()):
                 method, path, body, headers = next_request()
                 if session and method == "POST":
                     headers = headers | {
-                        "Idempotency-Key": str(uuid.UUID(bytes=random.randbytes(16)))
+                        "Idempotency-Key": f"retry-{uuid.UUID(bytes=random.randbytes(16))}"
                     }
                 connection.request(method, path, body, headers | session)
             for connection, session in zip(connections, sessions, strict=True):

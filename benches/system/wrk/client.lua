@@ -10,11 +10,12 @@ for token in os.getenv("TOKENS"):gmatch("%S+") do
     tokens[#tokens + 1] = token
 end
 
--- Returns a unique key in the form of a UUID of version 7.
+-- Returns a unique key as the clients make it: `retry-` and a UUID of version 7.
 local function idempotency_key()
     local ms = os.time() * 1000
     return string.format(
-        "%08x-%04x-7000-8000-%06x%06x", math.floor(ms / 65536), ms % 65536, count % 2 ^ 24, math.random(0, 2 ^ 24 - 1)
+        "retry-%08x-%04x-7000-8000-%06x%06x",
+        math.floor(ms / 65536), ms % 65536, count % 2 ^ 24, math.random(0, 2 ^ 24 - 1)
     )
 end
 

@@ -27,8 +27,11 @@ export function path(...segments) {
   return `/v1/${segments.map(encodeURIComponent).join("/")}`;
 }
 
-/** Marks a `POST` that takes effect once, however often it is sent. */
-export function idempotent(key = uuid()) {
+/**
+ * Marks a `POST` that takes effect once, however often it is sent. A node remembers a key that
+ * begins with `retry-` only for an hour.
+ */
+export function idempotent(key = `retry-${uuid()}`) {
   return { headers: { "Idempotency-Key": key }, repeatable: true };
 }
 

@@ -2,7 +2,6 @@
 
 use clap::{Args, Subcommand};
 use grapevine_client::{Client, Condition, Counter};
-use uuid::Uuid;
 
 use super::lifetime::{Expire, LifetimeFlags};
 use crate::terminal::{Column, ListLimit, Output};
@@ -75,12 +74,12 @@ impl Count {
     async fn run(self, client: &Client) -> anyhow::Result<Counter> {
         let client = self.lifetime.apply(client);
         let counters = client.counters();
-        let key = self.key.unwrap_or_else(|| Uuid::now_v7().to_string());
         let by = u64::try_from(self.by.unsigned_abs())?;
-        Ok(if self.by > 0 {
-            counters.increment_once(&self.name, by, &key).await?
-        } else {
-            counters.decrement_once(&self.name, by, &key).await?
+        Ok(match (&self.key, self.by > 0) {
+            (Some(key), true) => counters.increment_once(&self.name, by, key).await?,
+            (Some(key), false) => counters.decrement_once(&self.name, by, key).await?,
+            (None, true) => counters.increment(&self.name, by).await?,
+            (None, false) => counters.decrement(&self.name, by).await?,
         })
     }
 }

@@ -60,7 +60,7 @@ pub use admin::tokens::{
 pub use admin::users::{
     BlockBody, PrefixInfo, PurgeBody, PurgeReport, QuotaBody, RuleReport, UserInfo, UsersReport,
 };
-pub use data::batch::{BatchBody, BatchResults, WriteBody, WriteResult};
+pub use data::batch::{BatchBody, BatchResults, RETRY_KEY_PREFIX, WriteBody, WriteResult};
 pub use data::conflicts::{Conflict, ConflictCounts, FieldVersion};
 pub use data::counters::{Counter, Tally, TallyBody};
 pub use data::files::{FileInfo, PruneFilesBody, PruneFilesReport};

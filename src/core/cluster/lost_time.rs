@@ -9,7 +9,8 @@ use std::{convert::Infallible, ops::ControlFlow};
 
 use grapevine_crdt::raw::{FieldCell, Value};
 use grapevine_model::{
-    Collection, EntityId, IdempotencyRecord, RecordPool, RequestRow, register_cell,
+    Collection, EntityId, IdempotencyRecord, RETRY_LIFETIME_MS, RecordPool, RequestRow,
+    register_cell,
 };
 use grapevine_store::{
     Edit, Rows, Store, StoreError, Table, WriteError, WriteMode, read_entity, run_blocking,
@@ -52,7 +53,7 @@ fn dated_since(rows: &dyn Rows, since_ms: u64) -> Result<Vec<EntityId>, StoreErr
     let mut ids = Vec::new();
     rows.scan(Table::Search.range(&from, &to), &mut |row, _| {
         if let Some(row) = RequestRow::read(row)
-            && row.expires_ms > since_ms
+            && row.requested_ms.saturating_add(RETRY_LIFETIME_MS) > since_ms
             && !row.is_undated
             && !row.pool.is_offline()
             && let Ok(id) = EntityId::new(Collection::IdempotencyKeys, row.key)

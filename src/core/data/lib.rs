@@ -61,7 +61,10 @@ pub use collections::{
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
-pub use idempotency::plan::{PoolPlan, RecordPlan, StableVectors, scan_requests};
+pub use idempotency::{
+    plan::{PoolPlan, RecordPlan, StableVectors, scan_requests},
+    space::{ExcessBytes, FullPrefixes, fair_limit, scan_old_keys},
+};
 pub use metadata::{Metadata, dumped_fence, invalid_metadata};
 pub use offline::{
     command::{EditSource, OfflineCommand, PreparedEdit},

@@ -14,8 +14,10 @@ use std::{
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use grapevine_crdt::raw::Rank;
-use grapevine_data::{RecordPlan, StableVectors, scan_requests};
-use grapevine_model::{Cut, RecordPool};
+use grapevine_data::{
+    ExcessBytes, FullPrefixes, RecordPlan, StableVectors, fair_limit, scan_old_keys, scan_requests,
+};
+use grapevine_model::{Cut, RETRY_LIFETIME_MS, RecordPool};
 use grapevine_store::{Snapshot, State, Store, StoreError, WriteError, WriteMode};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::mutex::lock;
@@ -24,24 +26,30 @@ use crate::worker::blocking;
 
 /// The records are counted again after a number of writes that is this part of their number.
 const RECOUNT_DIVISOR: u64 = 10;
+/// The keys of requests take at most one of so many parts of the disk.
+const DISK_PARTS: u64 = 8;
 /// The number of corrections that are written at the same time.
 const CONCURRENT_WRITES: usize = 256;
 
 /// The idempotency keys of the counters on this node.
 #[derive(Debug, Default)]
 pub struct IdempotencyKeys {
-    /// For how long a key is remembered.
+    /// For how long a key is remembered, unless it is short-lived.
     pub lifetime_ms: u64,
+    pub(crate) full_prefixes: Arc<FullPrefixes>,
     /// The space of each pool. Those of public tokens divide it among them.
     max_bytes: u64,
     state: Mutex<KeysState>,
-    /// A round locks it until its end, because the next one must see its corrections.
-    aging: tokio::sync::Mutex<Aging>,
+    /// A round locks it until its end, because the next one must see its corrections. The first
+    /// is for short-lived keys.
+    aging: tokio::sync::Mutex<[Aging; 2]>,
 }
 
 #[derive(Debug, Default)]
 struct KeysState {
     usage: BTreeMap<RecordPool, PoolUsage>,
+    /// The bytes that each pool must still free.
+    excess: BTreeMap<RecordPool, u64>,
     /// The state of the store in which `usage` was counted.
     counted: State,
     corrections: u64,
@@ -91,13 +99,18 @@ impl IdempotencyKeys {
         let mut aging = self.aging.lock().await;
         let keys = Arc::clone(self);
         let snapshot = store.snapshot();
-        let lifetime = Duration::from_millis(self.lifetime_ms);
-        let (aged, aging_pause) = aging.advance(snapshot.state(), lifetime);
+        let [short, long] = &mut *aging;
+        let short_ms = self.lifetime_ms.min(RETRY_LIFETIME_MS);
+        let (short, short_pause) = short.advance(snapshot.state(), short_ms);
+        let (long, long_pause) = long.advance(snapshot.state(), self.lifetime_ms);
+        let aging_pause = short_pause.min(long_pause);
+        let disk = store.clone();
         let started = Instant::now();
         let (plan, mut corrections, deletions) = blocking(move || {
-            let excess = keys.excess_bytes(&snapshot)?;
+            let excess = keys.excess_bytes(&snapshot, &disk, now_ms)?;
             let state = snapshot.state();
-            let mut plan = RecordPlan::new((&*snapshot, state), &stable, &aged, now_ms, &excess)?;
+            let aged = [&*short, &*long];
+            let mut plan = RecordPlan::new((&*snapshot, state), &stable, aged, now_ms, &excess)?;
             let corrections = plan.corrections(&*snapshot, state);
             let deletions = plan.deletions(state);
             Ok((plan, corrections, deletions))
@@ -126,11 +139,17 @@ impl IdempotencyKeys {
         let due_ms = plan.pools.values().filter_map(|pool| pool.due_ms);
         let pause_ms = u64::try_from(aging_pause.as_millis()).unwrap_or(u64::MAX);
         let aged_ms = plan.awaits_aging.then_some(now_ms.saturating_add(pause_ms));
-        Ok((elapsed, due_ms.chain(aged_ms).min()))
+        let unfinished = (!plan.full_prefixes.is_empty()).then_some(0);
+        Ok((elapsed, due_ms.chain(aged_ms).chain(unfinished).min()))
     }
 
-    /// Returns by how much each pool exceeds its space.
-    fn excess_bytes(&self, snapshot: &Snapshot) -> Result<BTreeMap<RecordPool, u64>, StoreError> {
+    /// Returns by how much each pool and each prefix exceeds its space.
+    fn excess_bytes(
+        &self,
+        snapshot: &Snapshot,
+        store: &Store,
+        now_ms: u64,
+    ) -> Result<ExcessBytes, StoreError> {
         if lock(&self.state).needs_recount(snapshot.state()) {
             let mut usage: BTreeMap<RecordPool, PoolUsage> = BTreeMap::new();
             scan_requests(snapshot, RecordPool::REQUESTS, |row| {
@@ -139,27 +158,81 @@ impl IdempotencyKeys {
                 pool.bytes += row.bytes;
                 ControlFlow::<()>::Continue(())
             })?;
+            let mut excess = self.pool_excess(&usage, store.disk_size_bytes());
+            // No key of a user is forgotten in its first hour: the allowances bound these.
+            if let Some(bytes @ 1..) = excess.remove(&RecordPool::USER_REQUESTS) {
+                self.limit_users(snapshot, bytes, now_ms)?;
+            }
             let mut state = lock(&self.state);
-            (state.usage, state.counted) = (usage, snapshot.state().clone());
+            (state.usage, state.excess) = (usage, excess);
+            state.counted = snapshot.state().clone();
         }
-        let usage = &lock(&self.state).usage;
+        Ok(ExcessBytes {
+            pools: lock(&self.state).excess.clone(),
+            prefixes: self.full_prefixes.take(),
+        })
+    }
+
+    fn pool_excess(
+        &self,
+        usage: &BTreeMap<RecordPool, PoolUsage>,
+        disk_bytes: Option<u64>,
+    ) -> BTreeMap<RecordPool, u64> {
         let public_pools = usage.keys().filter(|pool| pool.is_public()).count() as u64;
+        let max_bytes = |pool| match pool {
+            // Allowances bound this pool, so that no user evicts the edits of another.
+            RecordPool::USER_OFFLINE => u64::MAX,
+            pool if pool.is_public() => self.max_bytes / public_pools,
+            _ => self.max_bytes,
+        };
+        let requests = usage.iter().filter(|(pool, _)| !pool.is_offline());
+        let sizes = requests.map(|(pool, usage)| usage.bytes.min(max_bytes(*pool)));
+        let on_disk = disk_bytes.map_or(u64::MAX, |bytes| fair_limit(sizes, bytes / DISK_PARTS));
         let excess = usage.iter().map(|(pool, usage)| {
-            let max_bytes = match *pool {
-                // Allowances bound these pools, so that no user evicts the keys of another.
-                RecordPool::USER_REQUESTS | RecordPool::USER_OFFLINE => u64::MAX,
-                pool if pool.is_public() => self.max_bytes / public_pools,
-                _ => self.max_bytes,
-            };
-            (*pool, usage.bytes.saturating_sub(max_bytes))
+            let on_disk = if pool.is_offline() { u64::MAX } else { on_disk };
+            (
+                *pool,
+                usage.bytes.saturating_sub(max_bytes(*pool).min(on_disk)),
+            )
         });
-        Ok(excess.collect())
+        excess.collect()
+    }
+
+    /// Frees `excess_bytes` in the pool of users. The prefixes with the most old keys lose them, so
+    /// a busy user does not push out the keys of a modest one.
+    fn limit_users(
+        &self,
+        snapshot: &Snapshot,
+        excess_bytes: u64,
+        now_ms: u64,
+    ) -> Result<(), StoreError> {
+        let mut sizes: Vec<(String, u64)> = Vec::new();
+        scan_old_keys(snapshot, "", now_ms, |row| {
+            let bytes = row.usage.record_bytes.unsigned_abs();
+            match sizes.last_mut() {
+                Some((prefix, size)) if prefix == row.prefix => *size += bytes,
+                _ => sizes.push((row.prefix.to_owned(), bytes)),
+            }
+            ControlFlow::Continue(())
+        })?;
+        let bytes = || sizes.iter().map(|(_, bytes)| *bytes);
+        let limit = fair_limit(bytes(), bytes().sum::<u64>().saturating_sub(excess_bytes));
+        for (prefix, bytes) in sizes.iter().filter(|(_, bytes)| *bytes > limit) {
+            self.full_prefixes.insert(prefix, bytes - limit);
+        }
+        Ok(())
     }
 
     /// Notes the deletions of `plan`, before they happen.
     fn record(&self, plan: &RecordPlan) {
+        for (prefix, bytes) in &plan.full_prefixes {
+            self.full_prefixes.insert(prefix, *bytes);
+        }
         let mut state = lock(&self.state);
         for (pool, plan) in &plan.pools {
+            if let Some(excess) = state.excess.get_mut(pool) {
+                *excess = excess.saturating_sub(plan.deleted_bytes);
+            }
             let usage = state.usage.entry(*pool).or_default();
             usage.requests = usage.requests.saturating_sub(plan.deleted);
             usage.bytes = usage.bytes.saturating_sub(plan.deleted_bytes);
@@ -199,7 +272,7 @@ impl IdempotencyKeys {
         );
         out.counts(
             "grapevine_idempotency_key_evictions",
-            "Idempotency keys that were forgotten early, because their pool was full",
+            "Idempotency keys that a full pool forgot early, except those of programs after an hour",
             pools().map(|(labels, name)| (labels, *state.evictions.get(name).unwrap_or(&0))),
         );
         let lifetime =
@@ -241,15 +314,32 @@ struct Aging {
 }
 
 impl Aging {
-    /// Returns writes that this node has had for `lifetime`, and the time until more follow.
-    fn advance(&mut self, state: &State, lifetime: Duration) -> (Arc<Cut>, Duration) {
+    /// Returns writes that this node has had for `lifetime_ms`, and the time until more follow.
+    fn advance(&mut self, state: &State, lifetime_ms: u64) -> (Arc<Cut>, Duration) {
         let now = Instant::now();
         if let Some((cut, _)) = self.next.take_if(|(_, due)| *due <= now) {
             self.aged = Arc::new(cut);
         }
         let (_, due) = self
             .next
-            .get_or_insert_with(|| (state.cut(), now + lifetime));
+            .get_or_insert_with(|| (state.cut(), now + Duration::from_millis(lifetime_ms)));
         (Arc::clone(&self.aged), due.duration_since(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_requests_take_an_eighth_of_a_small_disk() {
+        let usage = [
+            (RecordPool::REQUESTS, 900),
+            (RecordPool::OFFLINE, 900),
+            (RecordPool::USER_REQUESTS, 100),
+        ];
+        let usage = usage.map(|(pool, bytes)| (pool, PoolUsage { requests: 1, bytes }));
+        let excess = IdempotencyKeys::new(1, 1).pool_excess(&usage.into(), Some(4_000));
+        assert_eq!(excess.into_values().collect::<Vec<_>>(), [500, 0, 0]);
     }
 }

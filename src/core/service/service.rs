@@ -192,7 +192,7 @@ impl Service {
             posts.clone(),
             schemas.clone(),
             options.region.clone(),
-            idempotency.lifetime_ms,
+            idempotency.clone(),
         ));
 
         // The two kinds of replicas.

@@ -272,6 +272,14 @@ impl Store {
         (capacity - self.inner.queue.capacity(), capacity)
     }
 
+    /// Returns the size of the file system with the data, in bytes; `None` if it cannot be read.
+    #[must_use]
+    pub fn disk_size_bytes(&self) -> Option<u64> {
+        disk_space(&self.inner.directory)
+            .ok()
+            .map(|(_, total)| total)
+    }
+
     /// Returns the disk space of `data.redb` plus the free space of its file system, in bytes;
     /// `None` if they cannot be read.
     #[must_use]

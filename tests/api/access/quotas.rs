@@ -1,8 +1,9 @@
 //! A user cannot store more than the quota of a prefix, and cannot use up the space for deletions.
 
 mod groups;
+mod idempotency_keys;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_config::NodeConfig;
 use grapevine_store::{WriteMode, scan_usage};
@@ -12,7 +13,7 @@ use uuid::Uuid;
 
 use super::world::token_of;
 use crate::support::{
-    nodes::{TestCluster, TestNode},
+    nodes::{ShiftedClock, TestCluster, TestNode},
     redis::RedisClient,
     responses::{expect, send},
 };
@@ -30,6 +31,10 @@ struct Site {
 impl Site {
     /// The quota is 1 MiB. The allowances are 512 KiB of deletions, and 2 MiB of records.
     async fn start() -> Self {
+        Self::with_clock(Arc::default()).await
+    }
+
+    async fn with_clock(clock: Arc<ShiftedClock>) -> Self {
         let cluster = TestCluster::new();
         let config = NodeConfig {
             user_quota_mib: 1,
@@ -38,7 +43,7 @@ impl Site {
             redis: Some(([127, 0, 0, 1], 0).into()),
             ..cluster.config("alone", &[])
         };
-        Self::new(TestNode::start(config).secret().await, cluster).await
+        Self::new(TestNode::start(config).clock(clock).secret().await, cluster).await
     }
 
     async fn new(node: TestNode, cluster: TestCluster) -> Self {

@@ -14,7 +14,7 @@ use crate::{
     client::Client,
     connection::{
         body::Payload,
-        call::{Call, Condition, Tagged, escaped, unique_key},
+        call::{Call, Condition, Tagged, escaped, retry_key},
     },
     error::Result,
     list::List,
@@ -57,7 +57,7 @@ impl Contacts<'_> {
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn create(&self, contact: &ContactBody) -> Result<Contact> {
         let call = Call::post("/v1/contacts")
-            .with_idempotency_key(&unique_key())?
+            .with_idempotency_key(&retry_key())?
             .json(contact)?;
         self.0.send(call).await?.json()
     }

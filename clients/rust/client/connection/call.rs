@@ -33,9 +33,9 @@ pub(crate) fn escaped(text: &str) -> String {
     utf8_percent_encode(text, PLAIN).to_string()
 }
 
-/// Returns an idempotency key that no other request has.
-pub(crate) fn unique_key() -> String {
-    Uuid::now_v7().to_string()
+/// Returns a new idempotency key for the client's own retries.
+pub(crate) fn retry_key() -> String {
+    format!("{}{}", grapevine_api::RETRY_KEY_PREFIX, Uuid::now_v7())
 }
 
 /// A condition for a write. The node that receives the write checks it.

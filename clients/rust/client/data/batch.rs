@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     client::Client,
-    connection::call::{Call, unique_key},
+    connection::call::{Call, retry_key},
     error::{ClientError, Result},
     problem::{Problem, ProblemKind},
 };
@@ -34,7 +34,7 @@ impl Client {
         call.idempotent = writes.iter().all(is_idempotent);
         if writes.iter().all(accepts_key) {
             match self
-                .send(call.clone().with_idempotency_key(&unique_key())?)
+                .send(call.clone().with_idempotency_key(&retry_key())?)
                 .await
             {
                 // Nothing was written. The partition of the key must not stop writes to the others.

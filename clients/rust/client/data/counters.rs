@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::{
     client::Client,
-    connection::call::{Call, Condition, Tagged, escaped, unique_key},
+    connection::call::{Call, Condition, Tagged, escaped, retry_key},
     error::Result,
     list::List,
 };
@@ -44,7 +44,7 @@ impl Counters<'_> {
     /// [`Conflict`](crate::ProblemKind::Conflict) if the counter would overflow.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter> {
-        self.count(name, by.into(), &unique_key()).await
+        self.count(name, by.into(), &retry_key()).await
     }
 
     /// Decrements a counter by `by`, at most 2^63: see [`Self::increment`].
@@ -55,11 +55,11 @@ impl Counters<'_> {
     /// [`Conflict`](crate::ProblemKind::Conflict) if the counter would overflow.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter> {
-        self.count(name, -i128::from(by), &unique_key()).await
+        self.count(name, -i128::from(by), &retry_key()).await
     }
 
     /// Like [`Self::increment`], with a `key` of your own, such as the number of an order. Nodes
-    /// remember it for an hour by default.
+    /// remember it for 30 days by default.
     ///
     /// If cancelled, the change may still happen.
     ///

@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::{
     client::Client,
-    connection::call::{Call, escaped, unique_key},
+    connection::call::{Call, escaped, retry_key},
     error::{ClientError, Result, found},
     feed::Feed,
     list::List,
@@ -75,7 +75,7 @@ impl Leases<'_> {
             wait: wait.as_secs(),
         };
         let call = Call::post(path(name, "/acquire"))
-            .with_idempotency_key(&unique_key())?
+            .with_idempotency_key(&retry_key())?
             .json(&body)?;
         self.0.send(call.timeout(wait + WAIT_MARGIN)).await?.json()
     }

@@ -3,13 +3,11 @@
 use grapevine_api::{ChangesPage, EditBody, EditOptions, MergeResult, MergeResults, Where};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use crate::{
     client::Client,
-    connection::{
-        body::Payload,
-        call::{Call, unique_key},
-    },
+    connection::{body::Payload, call::Call},
     error::{ClientError, Result},
 };
 
@@ -34,10 +32,10 @@ use crate::{
 /// # Errors
 /// [`ClientError::Request`] if a write has an unknown field, or one of the wrong type.
 pub fn edit_group(writes: impl IntoIterator<Item = Value>) -> Result<Vec<EditBody>> {
-    let group = unique_key();
+    let group = Uuid::now_v7().to_string();
     let at_ms = SystemClock.unix_ms();
     let read = |mut write: Value| {
-        let mut options = json!({ "id": unique_key(), "at": at_ms, "group": group });
+        let mut options = json!({ "id": Uuid::now_v7().to_string(), "at": at_ms, "group": group });
         for name in EditOptions::NAMES {
             if let Some(value) = write.as_object_mut().and_then(|write| write.remove(name)) {
                 options[name] = value;

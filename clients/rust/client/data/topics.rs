@@ -4,7 +4,7 @@ use grapevine_api::Where;
 
 use crate::{
     client::Client,
-    connection::call::{Call, escaped, unique_key},
+    connection::call::{Call, escaped, retry_key},
     error::Result,
     feed::Feed,
     list::List,
@@ -74,7 +74,7 @@ impl Topics<'_> {
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn post(&self, topic: &str, author: &str, body: &str) -> Result<Message> {
-        self.post_once(topic, author, body, &unique_key()).await
+        self.post_once(topic, author, body, &retry_key()).await
     }
 
     /// Posts a message, exactly once for each `key`.

@@ -7,6 +7,10 @@ use utoipa::ToSchema;
 use super::kv::whole_number;
 use crate::{ApiDuration, MessageBody, Ttl, duration::DurationSchema};
 
+/// The start of an idempotency key that a client makes for its own retries. A node remembers such a
+/// key only for an hour.
+pub const RETRY_KEY_PREFIX: &str = "retry-";
+
 /// Writes that become durable together.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -3,8 +3,8 @@
 use grapevine_api::Counter;
 use grapevine_crdt::raw::{Acceptance, Dot, Entity};
 use grapevine_model::{
-    CountKey, EntityId, Grant, GrantId, IdempotencyKey, IdempotencyRecord, RecordPool,
-    RecordedCount, Role,
+    CountKey, EntityId, Grant, GrantId, IdempotencyKey, IdempotencyRecord, RETRY_LIFETIME_MS,
+    RecordPool, RecordedCount, Role,
 };
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 /// Says who can repeat a count, and for how long.
 #[derive(Clone, Copy)]
 pub(crate) enum KeyScope {
-    /// A client with the same access token, for the time that the settings give.
+    /// A client with the same access token, for the lifetime of the key.
     Token(IdempotencyKey),
     /// Any client, at least until this time. An offline client may come back with a new token.
     Offline(CountKey, u64),
@@ -162,10 +162,15 @@ fn new_record(
         .saturating_sub(context.uncertainty.earlier_ms);
     let latest_ms = context.now_ms + context.uncertainty.later_ms;
     let (expires_ms, fingerprint) = match scope {
-        KeyScope::Token(key) => (
-            latest_ms + context.idempotency_lifetime_ms,
-            Some(key.fingerprint),
-        ),
+        KeyScope::Token(key) => {
+            let max_ms = if key.is_short_lived {
+                RETRY_LIFETIME_MS
+            } else {
+                u64::MAX
+            };
+            let lifetime_ms = context.idempotency_lifetime_ms.min(max_ms);
+            (latest_ms + lifetime_ms, Some(key.fingerprint))
+        }
         KeyScope::Offline(_, until_ms) => (until_ms, None),
     };
     IdempotencyRecord {

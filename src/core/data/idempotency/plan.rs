@@ -1,17 +1,24 @@
 //! Decides which counters to correct, and which idempotency records to delete.
 
-use std::{collections::BTreeMap, fmt::Debug, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    ops::ControlFlow,
+};
 
 use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, PnCounterView, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Collection, Cut, DuplicateRow, EntityId, IdempotencyRecord, Op, PartitionId,
     PartitionSet, RecordPool, RequestRow,
 };
-use grapevine_store::{Rows, State, StoreError, Table, read_entity};
+use grapevine_store::{Rows, State, StoreError, Table, break_if, read_entity};
 
-use super::corrected::arrived_counts;
+use super::{
+    corrected::arrived_counts,
+    space::{ExcessBytes, divide_excess, is_old, scan_old_keys, scan_part},
+};
 
-/// Maximum number of requests of one pool that a plan deletes.
+/// Maximum number of requests that a plan deletes in one part of a pool, or under one prefix.
 const MAX_DELETIONS: u64 = 10_000;
 /// Maximum number of requests that one operation deletes. Other writes wait meanwhile.
 const DELETIONS_PER_OP: usize = 500;
@@ -21,6 +28,10 @@ const DELETIONS_PER_OP: usize = 500;
 pub struct RecordPlan {
     duplicates: BTreeMap<EntityId, Duplicates>,
     deletions: BTreeMap<PartitionId, Vec<EntityId>>,
+    /// The requests that make room under their prefixes.
+    old_keys: BTreeSet<EntityId>,
+    /// The bytes that the next plan must still free under each prefix.
+    pub full_prefixes: BTreeMap<String, u64>,
     /// The action for each pool that has records.
     pub pools: BTreeMap<RecordPool, PoolPlan>,
     /// True if an undated record stays because it has not aged yet.
@@ -44,7 +55,8 @@ pub struct PoolPlan {
     pub deleted: u64,
     /// The size of these requests.
     pub deleted_bytes: u64,
-    /// The number of those that are deleted only for their space.
+    /// The number of those that are deleted only for their space. That is normal for a
+    /// long-lived key after its first hour, so those do not count.
     pub evicted: u64,
     /// The age of the last one that is deleted.
     pub lifetime_ms: Option<u64>,
@@ -57,7 +69,7 @@ struct Source<'a> {
     rows: &'a dyn Rows,
     state: &'a State,
     stable: &'a BTreeMap<PartitionId, VersionVector>,
-    aged: &'a Cut,
+    aged: [&'a Cut; 2],
     now_ms: u64,
 }
 
@@ -71,14 +83,14 @@ impl Source<'_> {
 
 impl RecordPlan {
     /// Plans to delete the records that are `stable` and have expired at `now_ms`. Undated ones
-    /// must also be in `aged`, the writes that this node has had for the lifetime of a key. Each
-    /// pool also loses its oldest records, until `excess_bytes` are free.
+    /// must also be in `aged`: the writes that this node has had for the lifetime of a short-lived
+    /// key, and for that of a long-lived one. The oldest records go too, until `excess` is free.
     pub fn new(
         (rows, state): (&dyn Rows, &State),
         stable: &BTreeMap<PartitionId, VersionVector>,
-        aged: &Cut,
+        aged: [&Cut; 2],
         now_ms: u64,
-        excess_bytes: &BTreeMap<RecordPool, u64>,
+        excess: &ExcessBytes,
     ) -> Result<Self, StoreError> {
         let source = Source {
             rows,
@@ -90,8 +102,18 @@ impl RecordPlan {
         let mut plan = Self::default();
         let mut next = RecordPool::REQUESTS;
         plan.read_duplicates(&source)?;
+        for (prefix, bytes) in &excess.prefixes {
+            plan.add_prefix(&source, prefix, *bytes)?;
+        }
         while let Some(pool) = scan_requests(rows, next, |row| ControlFlow::Break(row.pool))? {
-            plan.add_pool(&source, pool, excess_bytes.get(&pool).copied().unwrap_or(0))?;
+            let freed = plan.pools.entry(pool).or_default().deleted_bytes;
+            let bytes = excess
+                .pools
+                .get(&pool)
+                .map_or(0, |bytes| bytes.saturating_sub(freed));
+            let [short, long] = divide_excess(rows, pool, bytes, now_ms)?;
+            plan.add_part(&source, (pool, false), short)?;
+            plan.add_part(&source, (pool, true), long)?;
             next = RecordPool(pool.0 + 1);
         }
         Ok(plan)
@@ -120,33 +142,59 @@ impl RecordPlan {
         })
     }
 
-    fn add_pool(
+    /// Deletes old keys under `prefix`, until `excess_bytes` are free.
+    fn add_prefix(
         &mut self,
         source: &Source<'_>,
-        pool: RecordPool,
-        excess_bytes: u64,
+        prefix: &str,
+        mut excess_bytes: u64,
     ) -> Result<(), StoreError> {
-        let mut plan = PoolPlan::default();
-        // Undated records wait longer, and must not delay the others.
-        let mut waiting = [PartitionSet::EMPTY; 2];
-        let mut unclaimed_bytes = 0;
-        scan_requests(source.rows, pool, |row| {
-            let has_expired = row.expires_ms <= source.now_ms;
-            let needs_space = plan.deleted_bytes + unclaimed_bytes < excess_bytes;
-            if row.pool != pool {
+        let mut deleted = 0;
+        scan_old_keys(source.rows, prefix, source.now_ms, |row| {
+            if deleted == MAX_DELETIONS {
+                self.full_prefixes.insert(prefix.to_owned(), excess_bytes);
                 return ControlFlow::Break(());
             }
-            if plan.deleted == MAX_DELETIONS || !(has_expired || needs_space) {
-                plan.due_ms = Some(if needs_space { 0 } else { row.expires_ms });
+            if let Ok(id) = EntityId::new(Collection::IdempotencyKeys, row.key)
+                && let Some(request) = self.read_request(source, &id, source.aged[0])
+                && request.is_claimed
+            {
+                let bytes = row.usage.record_bytes.unsigned_abs();
+                excess_bytes = excess_bytes.saturating_sub(bytes);
+                deleted += 1;
+                self.delete(source, (id.clone(), bytes), &request);
+                self.old_keys.insert(id);
+            }
+            break_if(excess_bytes == 0)
+        })
+    }
+
+    /// Deletes the expired requests in one part of a pool, and more until `excess_bytes` are free.
+    fn add_part(
+        &mut self,
+        source: &Source<'_>,
+        (pool, is_long_lived): (RecordPool, bool),
+        mut excess_bytes: u64,
+    ) -> Result<(), StoreError> {
+        let aged = source.aged[usize::from(is_long_lived)];
+        // Undated records wait longer, and must not delay the others.
+        let mut waiting = [PartitionSet::EMPTY; 2];
+        let mut deleted = 0;
+        let mut evicted = 0;
+        let mut due_ms = None;
+        scan_part(source.rows, (pool, is_long_lived), |row| {
+            let has_expired = row.expires_ms <= source.now_ms;
+            let needs_space = excess_bytes > 0;
+            if deleted == MAX_DELETIONS || !(has_expired || needs_space) {
+                due_ms = Some(if needs_space { 0 } else { row.expires_ms });
                 return ControlFlow::Break(());
             }
             let waiting = &mut waiting[usize::from(row.is_undated)];
             if let Ok(id) = EntityId::new(Collection::IdempotencyKeys, row.key)
                 && (needs_space || !waiting.contains(id.partition()))
-                && let Some(request) = self.read_request(source, &id)
+                && let Some(request) = self.read_request(source, &id, aged)
             {
                 let partition = id.partition();
-                let time = request.time;
                 let awaits_aging = row.is_undated && !request.has_aged;
                 self.awaits_aging |= awaits_aging;
                 let is_obsolete =
@@ -161,30 +209,52 @@ impl RecordPlan {
                     }
                     return ControlFlow::Continue(());
                 }
-                // The store retains it. It must neither fill the plan, nor push newer records out.
-                if !request.is_claimed {
-                    unclaimed_bytes += row.bytes;
-                    return ControlFlow::Continue(());
+                excess_bytes = excess_bytes.saturating_sub(row.bytes);
+                // The store retains an unclaimed record. It must neither fill the plan, nor push
+                // newer records out.
+                if request.is_claimed {
+                    let is_spare = is_long_lived && is_old(row.requested_ms, source.now_ms);
+                    evicted += u64::from(!is_obsolete && !is_spare);
+                    deleted += 1;
+                    self.delete(source, (id, row.bytes), &request);
                 }
-                plan.evicted += u64::from(!is_obsolete);
-                plan.deleted += 1;
-                plan.deleted_bytes += row.bytes;
-                plan.lifetime_ms = Some(source.now_ms.saturating_sub(time.unix_ms()));
-                if let Some(duplicates) =
-                    request.counter.and_then(|id| self.duplicates.get_mut(&id))
-                {
-                    duplicates.settle_until = duplicates.settle_until.max(time);
-                }
-                self.deletions.entry(partition).or_default().push(id);
             }
             ControlFlow::Continue(())
         })?;
-        self.pools.insert(pool, plan);
+        let plan = self.pools.entry(pool).or_default();
+        plan.evicted += evicted;
+        plan.due_ms = plan.due_ms.into_iter().chain(due_ms).min();
         Ok(())
     }
 
-    /// Returns `None` for a damaged row, and in a partition that is being copied or deleted.
-    fn read_request(&self, source: &Source<'_>, id: &EntityId) -> Option<StoredRequest> {
+    fn delete(
+        &mut self,
+        source: &Source<'_>,
+        (id, bytes): (EntityId, u64),
+        request: &StoredRequest,
+    ) {
+        let plan = self.pools.entry(request.pool).or_default();
+        plan.deleted += 1;
+        plan.deleted_bytes += bytes;
+        plan.lifetime_ms = Some(source.now_ms.saturating_sub(request.time.unix_ms()));
+        let counter = request.counter.as_ref();
+        if let Some(duplicates) = counter.and_then(|id| self.duplicates.get_mut(id)) {
+            duplicates.settle_until = duplicates.settle_until.max(request.time);
+        }
+        self.deletions.entry(id.partition()).or_default().push(id);
+    }
+
+    /// Returns `None` for a damaged row, in a partition that is being copied or deleted, and for a
+    /// request that the plan deletes already.
+    fn read_request(
+        &self,
+        source: &Source<'_>,
+        id: &EntityId,
+        aged: &Cut,
+    ) -> Option<StoredRequest> {
+        if self.old_keys.contains(id) {
+            return None;
+        }
         let entity = read_entity(source.rows, id).ok()??;
         let partition = id.partition();
         let records = IdempotencyRecord::requests(&entity).concat();
@@ -205,8 +275,9 @@ impl RecordPlan {
         let can_settle = duplicates
             .is_none_or(|duplicates| duplicates.unstable_from.is_none_or(|from| time < from));
         let mut dots = entity.cells().map(|(_, cell)| cell.dot);
-        let aged = source.aged.vector(partition);
+        let aged = aged.vector(partition);
         Some(StoredRequest {
+            pool: records.last()?.pool,
             time,
             is_claimed,
             has_aged: entity.cells().all(|(_, cell)| aged.covers(cell.dot)),
@@ -259,6 +330,7 @@ impl RecordPlan {
 /// The records of one request.
 #[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 struct StoredRequest {
+    pool: RecordPool,
     /// The time of its last count.
     time: Timestamp,
     /// True if the vector covers all its records.

@@ -10,7 +10,9 @@ use grapevine_model::{EntityId, FolderMembers, SharedFolders, Usage, counts_for}
 use grapevine_store::{BatchWriter, UsageMeter};
 use grapevine_util::mutex::lock;
 
-use crate::{Command, QuotaLimits, ServiceError, Write};
+use crate::{
+    Command, QuotaLimits, RequestContext, ServiceError, Write, idempotency::space::has_old_keys,
+};
 
 /// Beside its name, each lowered member may add this much data: a conflict, and a stamp.
 const MAX_REVOCATION_BYTES: usize = 400;
@@ -85,6 +87,7 @@ impl RequestQuotas {
     pub(crate) fn check(
         &self,
         batch: &mut BatchWriter<'_, '_>,
+        context: &RequestContext,
         writes_values: bool,
         edit_target: Option<&EntityId>,
         members: MemberChange,
@@ -109,10 +112,23 @@ impl RequestQuotas {
                     is_allowance: false,
                 });
             }
-            if change != Usage::default()
-                && let Err(refusal) =
-                    limits.check(meter.prefix(), batch.usage(meter), change, writes_values)
-            {
+            if change == Usage::default() {
+                continue;
+            }
+            let mut usage = batch.usage(meter);
+            let excess = limits.excess_record_bytes(usage);
+            // Nobody is refused for keys that are older than an hour. They are deleted soon.
+            if change.record_bytes > 0 && excess > 0 {
+                context.full_prefixes.insert(meter.prefix(), excess);
+                // Like the deletion, this goes by confirmed time.
+                let now_ms = context
+                    .now_ms
+                    .saturating_sub(context.uncertainty.earlier_ms);
+                if has_old_keys(batch.rows(), meter.prefix(), now_ms, excess) {
+                    usage.record_bytes = usage.record_bytes.saturating_sub_unsigned(excess);
+                }
+            }
+            if let Err(refusal) = limits.check(meter.prefix(), usage, change, writes_values) {
                 refused_edits.extend(edit_target.map(|id| (id.clone(), refusal.clone())));
                 return Err(refusal);
             }

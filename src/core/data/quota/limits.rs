@@ -81,6 +81,11 @@ impl QuotaLimits {
         exceeds(usage.stored_bytes, self.stored) || self.is_exhausted(usage)
     }
 
+    /// Returns by how many bytes the idempotency records of a prefix exceed their allowance.
+    pub(super) fn excess_record_bytes(self, usage: Usage) -> u64 {
+        u64::try_from(usage.record_bytes).map_or(0, |bytes| bytes.saturating_sub(self.records))
+    }
+
     /// Refuses a command that has made `change`, after which `prefix` has `usage`.
     pub(super) fn check(
         self,
@@ -106,7 +111,7 @@ impl QuotaLimits {
             })
         };
         if change.record_bytes > 0 && exceeds(usage.record_bytes, self.records) {
-            let advice = "of idempotency keys; wait until old ones expire";
+            let advice = "of idempotency keys; wait until some are an hour old";
             return refuse(true, self.records, advice);
         }
         // The owner may always delete stored data. A member could fill the allowance that way.

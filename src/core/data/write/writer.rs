@@ -23,7 +23,7 @@ use grapevine_store::{
 
 use super::shared_names;
 use crate::{
-    RecordJudge, RecordSchemas, RequestQuotas, ServiceError, WriteReceipt,
+    FullPrefixes, RecordJudge, RecordSchemas, RequestQuotas, ServiceError, WriteReceipt,
     quota::check::MemberChange, write::fences,
 };
 
@@ -44,6 +44,8 @@ pub struct RequestContext {
     pub region: Option<Arc<str>>,
     /// The time for which the idempotency key of a count is remembered, in milliseconds.
     pub idempotency_lifetime_ms: u64,
+    /// Gets the prefixes whose old idempotency keys must make room.
+    pub full_prefixes: Arc<FullPrefixes>,
     /// The access token, if the request has one.
     pub grant: Option<Arc<Grant>>,
     /// True if the rules of schemas for users apply to the client.
@@ -216,6 +218,10 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             }
             if is_map && fence.as_ref() > edit.entity.fence() {
                 cells = map_edit(&edit, request.now_ms).whole(&cells).into();
+            } else if is_map {
+                for mark in file::release_marks(edit.entity, &cells, edit.dot, edit.time) {
+                    cells.push(mark);
+                }
             }
             Ok(cells.under(fence))
         })?
@@ -339,7 +345,13 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         members: MemberChange,
     ) -> Result<(), ServiceError> {
         match &self.context.quotas {
-            Some(quotas) => quotas.check(&mut self.batch, self.writes_values, edit_target, members),
+            Some(quotas) => quotas.check(
+                &mut self.batch,
+                self.context,
+                self.writes_values,
+                edit_target,
+                members,
+            ),
             None => Ok(()),
         }
     }

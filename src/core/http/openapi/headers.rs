@@ -77,7 +77,8 @@ pub(crate) struct Fencing {
 #[into_params(parameter_in = Header)]
 pub struct IdempotencyKey {
     /// A key that the client chooses: 1 to 255 visible ASCII characters. The same request with the
-    /// same key takes effect only once, on any node.
+    /// same key takes effect only once, on any node. The key of a count lasts 30 days by default,
+    /// or an hour if it begins with `retry-`.
     #[param(
         rename = "Idempotency-Key",
         example = "4f5a2c1e",

@@ -99,7 +99,7 @@ impl<Q> ApiRequest<Q> {
         let key = idempotency::key(&self.parts.headers)?;
         // Otherwise one user could take the key of another's next message.
         Ok(key.map(|key| match self.caller.limited_token() {
-            Some(token) => format!("{token}\r{key}"),
+            Some(token) => idempotency::key_of_client(token, &key),
             None => key,
         }))
     }

@@ -3,11 +3,13 @@
 //! The id of a new entity is a hash of its collection and the key. So a retry through another node
 //! creates the same entity. A request that counts gets a name that is a hash of the key.
 
+use std::fmt::Display;
+
 use axum::{
     http::{HeaderMap, HeaderName, HeaderValue},
     response::Response,
 };
-use grapevine_api::{ApiDuration, Ttl};
+use grapevine_api::{ApiDuration, RETRY_KEY_PREFIX, Ttl};
 use grapevine_model::{Collection, IdempotencyKey};
 use grapevine_service::IDEMPOTENCY_KEY;
 use uuid::Uuid;
@@ -21,6 +23,21 @@ const MAX_IDEMPOTENCY_KEY_CHARS: usize = 255;
 
 /// Separates the key of a batch from the index of a write, in the key of that write.
 const INDEX_SEPARATOR: char = '#';
+
+/// Separates a limited client from the key that it has sent.
+const CLIENT_SEPARATOR: char = '\r';
+
+/// Returns the key that a limited `client` has for itself.
+pub(crate) fn key_of_client(client: impl Display, key: &str) -> String {
+    format!("{client}{CLIENT_SEPARATOR}{key}")
+}
+
+fn is_short_lived(key: &str) -> bool {
+    let sent = key
+        .rsplit_once(CLIENT_SEPARATOR)
+        .map_or(key, |(_, sent)| sent);
+    sent.starts_with(RETRY_KEY_PREFIX)
+}
 
 /// Returns the key of the write `index` in the batch with `key`.
 pub(crate) fn key_in_batch(key: &str, index: usize) -> String {
@@ -69,6 +86,7 @@ pub(crate) fn count_key(
     IdempotencyKey {
         digest: digest("grapevine 2026 counted request", &[key]),
         fingerprint,
+        is_short_lived: is_short_lived(key),
     }
 }
 
@@ -77,6 +95,7 @@ pub(crate) fn batch_key(key: &str, writes: &str) -> IdempotencyKey {
     IdempotencyKey {
         digest: digest("grapevine 2026 batch key", &[key]),
         fingerprint: u64::from_be_bytes(digest("grapevine 2026 batch", &[writes])),
+        is_short_lived: is_short_lived(key),
     }
 }
 

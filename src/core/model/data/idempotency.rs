@@ -32,6 +32,10 @@ const KEY_BYTES: usize = 34;
 /// name.
 const RECORD_BYTES: usize = 400;
 
+/// How long the key of a client's own retries lasts, in milliseconds. No key of this age or older
+/// takes the place of a new one.
+pub const RETRY_LIFETIME_MS: u64 = 60 * 60 * 1_000;
+
 const FIRST_LIMITED_POOL: u32 = 1 << 31;
 const FIRST_USER_POOL: u32 = u32::MAX - 2;
 
@@ -45,6 +49,8 @@ pub struct IdempotencyKey {
     pub digest: CountKey,
     /// A hash of the request. A retry has the same one.
     pub fingerprint: u64,
+    /// True if a client has made the key for its own retries: see [`RETRY_LIFETIME_MS`].
+    pub is_short_lived: bool,
 }
 
 /// Records that share a limit of space.
@@ -292,11 +298,16 @@ impl ObsoleteRecords {
     }
 }
 
-/// A row of the index of all requests. The rows of a pool are sorted by `expires_ms`.
+/// A row of the index of all requests. A pool has first its short-lived rows, and then the others.
+/// Each part is sorted by `expires_ms`, and so by age.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestRow<'a> {
     /// The pool of the records.
     pub pool: RecordPool,
+    /// True if they last much longer than [`RETRY_LIFETIME_MS`], and are no offline edits.
+    pub is_long_lived: bool,
+    /// The time of the request. A short-lived row does not store it, so it is an estimate there.
+    pub requested_ms: u64,
     /// The time at which the last of them expires (milliseconds since 1970).
     pub expires_ms: u64,
     /// Their approximate size on disk.
@@ -316,21 +327,42 @@ impl<'a> RequestRow<'a> {
         [&[Self::TAG], &pool.0.to_be_bytes()[..]].concat()
     }
 
+    /// Returns a key before the short-lived or the long-lived rows of `pool`, and one after them.
+    #[must_use]
+    pub fn bounds(pool: RecordPool, is_long_lived: bool) -> [Vec<u8>; 2] {
+        let part = u8::from(is_long_lived);
+        [part, part + 1].map(|part| [&Self::bound(pool)[..], &[part]].concat())
+    }
+
     /// Reads a row. Returns `None` if it is not a row of this index.
     #[must_use]
     pub fn read(row: &'a [u8]) -> Option<Self> {
         let (pool, rest) = row.strip_prefix(&[Self::TAG])?.split_first_chunk()?;
-        let (expires_ms, rest) = rest.split_first_chunk()?;
+        let (part, rest) = rest.split_first()?;
+        let is_long_lived = *part != 0;
+        let (expires_ms, rest) = split_time(rest)?;
+        let (requested_ms, rest) = if is_long_lived {
+            split_time(rest)?
+        } else {
+            (expires_ms.saturating_sub(RETRY_LIFETIME_MS), rest)
+        };
         let (bytes, rest) = rest.split_first_chunk()?;
         let (is_undated, key) = rest.split_first()?;
         Some(Self {
             pool: RecordPool(u32::from_be_bytes(*pool)),
-            expires_ms: u64::from_be_bytes(*expires_ms),
+            is_long_lived,
+            requested_ms,
+            expires_ms,
             bytes: u16::from_be_bytes(*bytes).into(),
             is_undated: *is_undated != 0,
             key: str::from_utf8(key).ok()?,
         })
     }
+}
+
+fn split_time(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let (time, rest) = bytes.split_first_chunk()?;
+    Some((u64::from_be_bytes(*time), rest))
 }
 
 /// A row of the index of the requests that several replicas have counted.
@@ -362,11 +394,15 @@ impl DuplicateRow {
     }
 }
 
-/// A row of the index of the requests of users, which is sorted by prefix.
+/// A row of the index of the requests of users, which is sorted by prefix and then by age.
 #[derive(Clone, Copy, Debug)]
 pub struct PrefixRow<'a> {
     /// The prefix whose allowance the records use.
     pub prefix: &'a str,
+    /// The time of the request; `u64::MAX` for an offline edit, which is never forgotten early.
+    pub requested_ms: u64,
+    /// The key of the entity with the records.
+    pub key: &'a str,
     /// The partition of the records.
     pub partition: PartitionId,
     /// Their approximate size on disk.
@@ -374,7 +410,7 @@ pub struct PrefixRow<'a> {
 }
 
 impl<'a> PrefixRow<'a> {
-    /// The first byte of the rows. The prefix, a zero, the size and the key follow.
+    /// The first byte of the rows. The prefix, a zero, the time, the size and the key follow.
     pub const TAG: u8 = 32;
     /// The collection of the records.
     pub const COLLECTION: Collection = Collection::IdempotencyKeys;
@@ -385,10 +421,13 @@ impl<'a> PrefixRow<'a> {
         let (rest, key) = row
             .strip_prefix(&[Self::TAG])?
             .split_last_chunk::<KEY_BYTES>()?;
-        let (prefix, bytes) = rest.split_last_chunk()?;
+        let (rest, bytes) = rest.split_last_chunk()?;
+        let (prefix, requested_ms) = rest.split_last_chunk()?;
         let partition = u8::from_str_radix(str::from_utf8(&key[..2]).ok()?, 16).ok()?;
         Some(Self {
             prefix: str::from_utf8(prefix.strip_suffix(&[0])?).ok()?,
+            requested_ms: u64::from_be_bytes(*requested_ms),
+            key: str::from_utf8(key).ok()?,
             partition: PartitionId::new(partition),
             usage: Usage {
                 record_bytes: u16::from_be_bytes(*bytes).into(),
@@ -400,7 +439,7 @@ impl<'a> PrefixRow<'a> {
 
 /// The rules of these indexes. Each row ends with the key of its entity.
 pub(crate) const INDEX_RULES: IndexRules = IndexRules {
-    version: || vec![3],
+    version: || vec![4],
     rows: index_rows,
     key: |row| {
         let (head, key) = row.split_last_chunk::<KEY_BYTES>()?;
@@ -422,17 +461,32 @@ fn index_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let bytes = records().count() * (RECORD_BYTES + last.counter().map_or(0, str::len));
     let bytes = u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes();
     if let Some(prefix) = &last.prefix {
-        let parts: [&[u8]; 5] = [
+        let requested_ms = if last.pool.is_offline() {
+            u64::MAX
+        } else {
+            last.requested_ms
+        };
+        let parts: [&[u8]; 6] = [
             &[PrefixRow::TAG],
             prefix.as_bytes(),
             &[0],
+            &requested_ms.to_be_bytes(),
             &bytes,
             key.as_bytes(),
         ];
         rows.insert(parts.concat().into());
     }
-    let mut row = RequestRow::bound(last.pool);
+    // The record of a node that is unsure of the time lasts somewhat longer than its key.
+    let since_ms = last
+        .acceptance()
+        .map_or(last.requested_ms, |count| count.time.unix_ms());
+    let is_long_lived =
+        !last.pool.is_offline() && last.expires_ms.saturating_sub(since_ms) > 2 * RETRY_LIFETIME_MS;
+    let [mut row, _] = RequestRow::bounds(last.pool, is_long_lived);
     row.extend(last.expires_ms.to_be_bytes());
+    if is_long_lived {
+        row.extend(last.requested_ms.to_be_bytes());
+    }
     row.extend(bytes);
     row.push(records().any(|record| record.timeline.is_some()).into());
     rows.insert([&row, key.as_bytes()].concat().into());

@@ -11,7 +11,7 @@ use grapevine_model::StoreHooks;
 use grapevine_store::{Snapshot, run_blocking};
 use tokio::sync::Semaphore;
 
-use crate::{Holders, LocalNode, Posts, local_node::cores};
+use crate::{Holders, IdempotencyKeys, LocalNode, Posts, local_node::cores};
 
 /// Fewer commands do not pay for the change of threads.
 const MIN_COMMANDS: usize = 16;
@@ -25,13 +25,13 @@ pub struct Preparation {
     posts: Arc<Posts>,
     schemas: Arc<SchemaCache>,
     region: Option<Arc<str>>,
-    idempotency_lifetime_ms: u64,
+    idempotency: Arc<IdempotencyKeys>,
     /// One permit for each core.
     threads: Arc<Semaphore>,
 }
 
 impl Preparation {
-    /// [`RequestContext`] describes the last two arguments.
+    /// [`RequestContext`] describes `region`.
     #[must_use]
     pub fn new(
         local: Arc<LocalNode>,
@@ -39,7 +39,7 @@ impl Preparation {
         posts: Arc<Posts>,
         schemas: Arc<SchemaCache>,
         region: Option<Arc<str>>,
-        idempotency_lifetime_ms: u64,
+        idempotency: Arc<IdempotencyKeys>,
     ) -> Self {
         Self {
             threads: Arc::new(Semaphore::new(cores())),
@@ -48,7 +48,7 @@ impl Preparation {
             posts,
             schemas,
             region,
-            idempotency_lifetime_ms,
+            idempotency,
         }
     }
 
@@ -60,7 +60,8 @@ impl Preparation {
             now_ms,
             uncertainty: store.confirmed_clock().uncertainty(now_ms),
             region: self.region.clone(),
-            idempotency_lifetime_ms: self.idempotency_lifetime_ms,
+            idempotency_lifetime_ms: self.idempotency.lifetime_ms,
+            full_prefixes: Arc::clone(&self.idempotency.full_prefixes),
             grant: caller.grant().cloned(),
             is_user: caller.user_id().or(caller.limited_token()).is_some(),
             quotas: None,

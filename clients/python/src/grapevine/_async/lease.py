@@ -127,7 +127,7 @@ class AsyncLease:
 async def _acquire(
     transport: Transport, name: str, holder: str, ttl: int, wait: bool
 ) -> AsyncLease:
-    url, key = path("leases", name, "acquire"), str(uuid4())
+    url, key = path("leases", name, "acquire"), f"retry-{uuid4()}"
     wait_s = _MAX_WAIT_S if wait else 0
     body = {"holder": holder, "ttl": ttl, "wait": wait_s}
     headers, timeout = {"Idempotency-Key": key}, wait_s + _WAIT_MARGIN_S

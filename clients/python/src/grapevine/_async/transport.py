@@ -130,7 +130,7 @@ class Transport:
 
     async def post_once(self, url: str, key: str | None = None, **options: Any) -> Json:
         return await self.json(
-            "POST", url, headers={"Idempotency-Key": key or str(uuid4())}, **options
+            "POST", url, headers={"Idempotency-Key": key or f"retry-{uuid4()}"}, **options
         )
 
     async def if_found(self, method: str, url: str, **options: Any) -> httpx.Response | None:

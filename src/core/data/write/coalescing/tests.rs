@@ -20,6 +20,7 @@ fn id() -> EntityId {
 /// Returns a count. The key 0 stands for none.
 fn count(key: u8, by: i128) -> CounterCommand {
     let key = (key > 0).then_some(IdempotencyKey {
+        is_short_lived: false,
         digest: [key; 14],
         fingerprint: 0,
     });
