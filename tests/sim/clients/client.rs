@@ -5,11 +5,11 @@ use std::sync::Arc;
 use grapevine_contacts::{Settlement, conflicts};
 use grapevine_crdt::raw::{
     CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, LwwMapView, PnCounterView,
-    Rank, Seq, Timestamp, Value,
+    Rank, Seq, Value,
 };
 use grapevine_model::{
-    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, LeafScope, MAX_CONFLICT_AGE_MS,
-    ScopePrefixes, remove_checkpoint, trim,
+    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, LeafScope, ScopePrefixes,
+    remove_checkpoint,
 };
 use grapevine_store::Edit;
 use rand::{Rng, RngExt};
@@ -56,8 +56,6 @@ pub(crate) enum Change {
     DeleteCounter,
     /// Settles one of the listed conflicts.
     Settle(usize, Settlement),
-    /// Drops all conflicts, as if they were old.
-    Trim,
     /// Writes a checkpoint of what the node holds.
     Checkpoint(Arc<Checkpoint>),
     Horizon(Arc<Horizon>),
@@ -157,8 +155,7 @@ pub(crate) fn draw(rng: &mut dyn Rng) -> (EntityId, Change) {
 fn settle(rng: &mut dyn Rng) -> Change {
     let index = rng.random_range(0..3);
     match rng.random_range(0..3) {
-        0 => Change::Trim,
-        1 => Change::Settle(index, Settlement::Dismiss),
+        0 | 1 => Change::Settle(index, Settlement::Dismiss),
         _ => Change::Settle(index, Settlement::Choose),
     }
 }
@@ -207,7 +204,6 @@ impl Change {
             | Self::Reset
             | Self::DeleteCounter
             | Self::Settle(..)
-            | Self::Trim
             | Self::Checkpoint(_)
             | Self::Horizon(_)
             | Self::Layout(_)
@@ -245,10 +241,6 @@ impl Change {
             Self::Reset => counter.reset(edit.dot, edit.time),
             Self::DeleteCounter => counter.delete(edit.dot, edit.time),
             Self::Settle(index, settlement) => settled(edit, *index, *settlement),
-            Self::Trim => {
-                let long_after = edit.time.unix_ms() + 2 * MAX_CONFLICT_AGE_MS;
-                trim(edit.entity, edit.dot, Timestamp::from_unix_ms(long_after))
-            }
             Self::Checkpoint(retained) => vec![retained.put(edit.dot, edit.time)],
             Self::Horizon(raised) => vec![raised.put(edit.dot, edit.time)],
             Self::Layout(layout) => vec![layout.to_cell(edit.dot, edit.time)],
@@ -293,7 +285,6 @@ impl Change {
             | Self::RemoveMember
             | Self::Correct
             | Self::Settle(..)
-            | Self::Trim
             | Self::Checkpoint(_)
             | Self::Horizon(_)
             | Self::Layout(_)

@@ -8,7 +8,7 @@ use grapevine_model::{
     Collection, CommitRecord, Cut, EntityId, IdempotencyRecord, RecordPool, RecordedCount,
     short_hash,
 };
-use grapevine_service::RecordPlan;
+use grapevine_service::{ExcessBytes, RecordPlan};
 use grapevine_store::{Rows, State, WriteBatch};
 
 use crate::{
@@ -123,9 +123,9 @@ pub(crate) fn correction(
     let plan = RecordPlan::new(
         (rows, state),
         &BTreeMap::new(),
-        &Cut::default(),
+        [&Cut::default(); 2],
         0,
-        &BTreeMap::new(),
+        &ExcessBytes::default(),
     );
     let all = plan
         .expect("rows in memory can be read")

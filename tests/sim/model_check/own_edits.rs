@@ -6,11 +6,8 @@ use std::collections::BTreeSet;
 use grapevine_contacts::read_contact;
 use grapevine_crdt::raw::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
-    Collection, Frontier, MAX_CONFLICT_AGE_MS, MergeContext, OfflineEdit,
-    map::MapEdit,
-    merged,
+    Collection, Frontier, MergeContext, OfflineEdit, merged,
     offline_edit::{cancel_duplicates, has_stale_duplicates},
-    trim,
 };
 use grapevine_test_support::edits;
 use proptest::{collection::vec, prelude::*};
@@ -173,30 +170,6 @@ fn cancelling_a_duplicate_keeps_the_edits_of_others() {
             values.contains("other") && values.contains("second") && !values.contains("first"),
             "{values}"
         );
-    }
-}
-
-#[test]
-fn trimming_keeps_a_value_that_two_nodes_have_written() {
-    let create = json!({"op": "create", "contact": {"name": "Ada"}});
-    let late = Timestamp::from_unix_ms(2 * MAX_CONFLICT_AGE_MS);
-    for (collection, json) in [
-        (Collection::Contacts, create),
-        (Collection::Maps, patch(&json!({"n": 1}))),
-    ] {
-        let mut replicas = Replicas::default();
-        let edit = edit(1, 1, collection, json);
-        replicas.apply(0, &edit, 0);
-        replicas.apply(1, &edit, 5);
-        replicas.merge(collection, 1, 0);
-        let dot = replicas.next_dot(0);
-        let entity = &replicas.entities[0];
-        let cells = if collection == Collection::Maps {
-            MapEdit::new(entity, dot, late, late.unix_ms()).trim()
-        } else {
-            trim(entity, dot, late)
-        };
-        assert!(!has_stale_duplicates(collection, &merged(entity, &cells)));
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_model::{Claim, Collection, Cut, EntityId, RecordPool};
-use grapevine_service::RecordPlan;
+use grapevine_service::{ExcessBytes, RecordPlan};
 use grapevine_sync::{Message, engine::Request};
 
 use crate::{
@@ -268,13 +268,16 @@ fn nodes_that_differ_only_in_the_records_of_a_lost_writer_exchange_them() {
 fn a_full_pool_plans_only_deletions_that_the_store_makes() {
     let mut scenario = Scenario::new(world(3, None));
     scenario.send_pages(RECEIVER, 2);
-    let excess = BTreeMap::from([(RecordPool::REQUESTS, u64::MAX)]);
+    let excess = ExcessBytes {
+        pools: BTreeMap::from([(RecordPool::REQUESTS, u64::MAX)]),
+        ..ExcessBytes::default()
+    };
     let operations = [WRITER, RECEIVER].map(|node| {
         let node = &scenario.world.nodes[node];
         let plan = RecordPlan::new(
             (&node.rows, &node.state),
             &BTreeMap::new(),
-            &node.state.cut(),
+            [&node.state.cut(); 2],
             0,
             &excess,
         );
@@ -306,9 +309,9 @@ fn unclaimed_records_do_not_delay_the_deletion_of_others() {
     let plan = RecordPlan::new(
         (&node.rows, &node.state),
         &stable,
-        &cut,
+        [&cut; 2],
         u64::MAX,
-        &BTreeMap::new(),
+        &ExcessBytes::default(),
     );
     let deletions = plan.expect("the rows are intact").deletions(&node.state);
     assert!(matches!(&deletions[0].claim, Claim::Collect { ids, .. } if ids.len() == 20));
