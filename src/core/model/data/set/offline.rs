@@ -47,7 +47,12 @@ impl OfflineOperation for Operation {
             let additions = cells.filter(|cell| cell.bytes().is_some());
             let unobserved = additions
                 .map(|cell| cell.dot)
-                .filter(|dot| !observation.covers(*dot));
+                .filter(|dot| !observation.covers(*dot))
+                // Additions without a version would pile up. The new one keeps the member.
+                .take(match self {
+                    Self::Add(_) => grapevine_crdt::raw::MAX_CONFLICTS,
+                    Self::Remove => usize::MAX,
+                });
             let seen = stored
                 .map(|field| field.seen_except(unobserved))
                 .unwrap_or_default();
