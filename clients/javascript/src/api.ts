@@ -3197,7 +3197,8 @@ export interface PruneFilesBody {
    */
   dry_run?: boolean;
   /**
-   * Only files whose newest part has at least this age, in seconds; 30 days by default.
+   * Only files that were neither written nor named by a map for this long, in seconds; 30 days
+   * by default.
    */
   older_than?: Duration;
   /**
@@ -3828,11 +3829,13 @@ export interface TopicSettings {
    */
   key: string;
   /**
-   * The maximum number of messages that the topic keeps; null for the limit of the node.
+   * The maximum number of messages that the topic keeps; null for the limit of the node. By
+   * default, a node has none.
    */
   retain_count?: number | null;
   /**
-   * How many seconds a message is kept; null for the limit of the node.
+   * How many seconds a message is kept; null for the limit of the node. By default, a node has
+   * none.
    */
   retain_seconds?: number | null;
 }
