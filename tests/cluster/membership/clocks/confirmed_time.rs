@@ -110,10 +110,11 @@ async fn a_new_leaf_whose_clock_was_ahead_joins_without_a_repair() {
     close(vec![shop, hub]).await;
 }
 
+/// Counts with a key that lasts an hour, which is less than the errors of the clocks.
 async fn count(node: &TestNode, key: &str) {
     let client = NodeClient::new(url(node));
     client
-        .increment_keyed("sold", key, 1)
+        .increment_keyed("sold", &format!("retry-{key}"), 1)
         .await
         .expect("the node counts");
 }
