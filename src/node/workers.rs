@@ -9,5 +9,4 @@ pub(crate) mod hold;
 pub(crate) mod idempotency;
 pub(crate) mod indexes;
 pub(crate) mod retention;
-pub(crate) mod trimming;
 pub(crate) mod worker;

@@ -29,6 +29,7 @@ async fn start_shop(
     let config = NodeConfig {
         link,
         seeds: vec![seed.to_owned()],
+        topic_max_age_s: 365 * 24 * 3_600,
         ..site.config("shop", &[])
     };
     TestNode::start(config).clock(clock.clone()).await
@@ -109,10 +110,11 @@ async fn a_new_leaf_whose_clock_was_ahead_joins_without_a_repair() {
     close(vec![shop, hub]).await;
 }
 
+/// Counts with a key that lasts an hour, which is less than the errors of the clocks.
 async fn count(node: &TestNode, key: &str) {
     let client = NodeClient::new(url(node));
     client
-        .increment_keyed("sold", key, 1)
+        .increment_keyed("sold", &format!("retry-{key}"), 1)
         .await
         .expect("the node counts");
 }
