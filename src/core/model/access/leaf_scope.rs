@@ -11,7 +11,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::{
-    Cell, Dot, Entity, FieldCell, FieldKey, ReplicaId, Seq, Timestamp, Value, VersionVector,
+    Cell, Dot, Entity, FieldCell, FieldKey, Origin, ReplicaId, Seq, Timestamp, Value, VersionVector,
 };
 use grapevine_util::codec;
 
@@ -347,11 +347,27 @@ impl LeafScope {
                     || (self.may_write_record(&entity.id, cell)
                         && entity.fence.is_none()
                         && cell.seen.is_empty()
-                        && *field == IdempotencyRecord::field(cell.dot));
+                        && self.is_own_record(field, cell));
                 is_allowed && self.owns(cell.dot.replica)
             });
         }
         entities.retain(|entity| !entity.cells.is_empty());
+    }
+
+    /// Returns true if `field` is one in which the leaf stores its idempotency records. A record
+    /// that was made undated has a later dot, but stays in the field of its first writer.
+    fn is_own_record(&self, field: &FieldKey, cell: &Cell) -> bool {
+        if *field == IdempotencyRecord::field(cell.dot) {
+            return true;
+        }
+        let record = cell.bytes().and_then(IdempotencyRecord::decode);
+        let (FieldKey::Register(name), Some(count)) =
+            (field, record.and_then(|record| record.acceptance()))
+        else {
+            return false;
+        };
+        let writer = count.dot.replica;
+        self.owns(writer) && name.starts_with(&Origin::from(writer).to_string())
     }
 
     /// Returns true if a cell of the entity `id` is the idempotency record of a count that the leaf
