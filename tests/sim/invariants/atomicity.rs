@@ -63,6 +63,7 @@ fn claim(
             }) => vector.join(claimed),
             Claim::Rejoin(rejoin) => match rejoin.kind {
                 RejoinKind::Merge => vector.join(&rejoin.vector),
+                RejoinKind::OnBehalf => {}
                 RejoinKind::ResetPage(..) => {
                     vector.advance(LeafScope::MARK, after.get(LeafScope::MARK));
                 }

@@ -46,6 +46,9 @@ impl WriteBatch<'_> {
             // entity, the same dots would go to different cells. So the replay rewrites no cells.
             rewrite.kind = RewriteKind::DropOnly;
         }
+        if rejoin.kind == RejoinKind::OnBehalf {
+            return self.rejoin_on_behalf((partition, state), rewrite, entities);
+        }
         let (RejoinKind::Reset(leaf) | RejoinKind::ResetPage(leaf, _) | RejoinKind::ResetEnd(leaf)) =
             rejoin.kind
         else {
@@ -128,17 +131,22 @@ impl WriteBatch<'_> {
 }
 
 /// The facts about one entity on both nodes.
-struct Comparison<'a> {
-    rejoin: &'a Rejoin,
+pub(super) struct Comparison<'a> {
+    pub(super) rejoin: &'a Rejoin,
     /// The cells that the peer has.
-    theirs: BTreeSet<CellName>,
+    pub(super) theirs: BTreeSet<CellName>,
     /// Our partition before the rejoin.
-    ours: &'a PartitionState,
+    pub(super) ours: &'a PartitionState,
 }
 
 impl Comparison<'_> {
     /// Returns a time after all cells of the entity that the two nodes may have collected.
-    fn min_time(&self, id: &EntityId, after_frontiers: Timestamp, now: Timestamp) -> Timestamp {
+    pub(super) fn min_time(
+        &self,
+        id: &EntityId,
+        after_frontiers: Timestamp,
+        now: Timestamp,
+    ) -> Timestamp {
         let has_collected = !self.rejoin.frontier.is_empty() || !self.ours.frontier.is_empty();
         if has_collected && !id.collection().raises_frontier_time() {
             now
@@ -147,7 +155,7 @@ impl Comparison<'_> {
         }
     }
 
-    fn merge_entity(
+    pub(super) fn merge_entity(
         &self,
         entity: &mut Entity,
         allocator: &mut DotAllocator,
