@@ -89,6 +89,9 @@ pub(super) enum Action {
     ///
     /// If several members have the same name, forgets those that are not alive. A forgotten member
     /// rejoins if it comes back. To lock out a stolen leaf, add --revoke.
+    ///
+    /// If a `bundle export` of a leaf has unsent writes, import it first. The cluster stops keeping
+    /// the deletions with which they must be merged.
     #[command(after_help = "Examples:\n  grapevine cluster forget ship shop7\n  \
             grapevine cluster forget shop7 --revoke")]
     Forget {

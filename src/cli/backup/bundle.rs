@@ -49,6 +49,9 @@ pub(crate) enum Bundle {
     ///
     /// An import never undoes a deletion. `recover` brings deleted data back from a backup.
     ///
+    /// From a leaf that was evicted or replaced, a hub takes only that leaf's own writes. If you
+    /// have several of its files, import only the newest.
+    ///
     /// A file that only --secret-file opens brings its data, but no access tokens and members.
     #[command(
         after_help = "Example:\n  grapevine bundle import for-the-ship --node http://ship:7801"
@@ -98,6 +101,9 @@ pub(crate) struct Import {
     /// that is missing here, and never tokens or members
     #[arg(long)]
     foreign: bool,
+    /// Take the own writes of a leaf that is locked out; make sure that no thief has made the file
+    #[arg(long, conflicts_with_all = ["foreign", "secret_file"])]
+    locked_out: bool,
     #[command(flatten)]
     summary: Summary,
 }
@@ -193,10 +199,20 @@ impl Import {
             FileAccess::Key(key) => Some(key.to_hex()),
             FileAccess::Unsealed | FileAccess::ByNode => None,
         };
-        let result = node
-            .bundles()
-            .import_with_key(file.path(), key.as_deref())
-            .await?;
+        let bundles = node.bundles();
+        let result = if self.locked_out {
+            bundles.import_locked_out(file.path()).await?
+        } else {
+            bundles.import_with_key(file.path(), key.as_deref()).await?
+        };
+        if result.own_writes_only {
+            let from = printable(&result.from);
+            eprintln!(
+                "grapevine: the computer that made this file is no member, so only its own writes \
+                 were taken; an evicted leaf rejoins by its link, or with a file \
+                 from `grapevine bundle export --for {from}`"
+            );
+        }
         if !result.skipped.is_empty() {
             eprintln!(
                 "grapevine: this node lacks the skipped partitions; import the file on their \

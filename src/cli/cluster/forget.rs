@@ -16,6 +16,9 @@ use crate::terminal::{Confirmation, Output, counted, printable};
 const FORGET_NOTE: &str = "a forgotten member can rejoin. If a leaf was stolen, add --revoke. If a \
     hub was stolen, change the cluster secret and run `grapevine token revoke-all`";
 
+/// The cluster soon forgets the deletions that the writes in such a file must be merged with.
+const IMPORT_FIRST: &str = "if a `bundle export` of a member has unsent writes, import it first";
+
 /// Removes the members. It checks all names first, so that a typing error removes nobody.
 pub(super) async fn run(
     names: &[String],
@@ -27,6 +30,7 @@ pub(super) async fn run(
     for name in names {
         consequences.push(removal_text(client, name).await);
     }
+    consequences.push(IMPORT_FIRST.to_owned());
     confirmation.ask(&consequences.join("\n")).await?;
     let members = client.cluster().status().await?.members;
     let mut removals = BTreeMap::new();

@@ -195,7 +195,12 @@ fn parse_token(token: &str) -> Result<(Cut, Option<PublicKey>), ServiceError> {
 
 impl BundleImport<'_> {
     /// Imports the bundle in `file`. It is checked to its end before any of it is applied.
-    pub async fn run(self, file: File) -> Result<BundleImported, ServiceError> {
+    /// With `accepts_locked_out`, it may come from a leaf that is locked out.
+    pub async fn run(
+        self,
+        file: File,
+        accepts_locked_out: bool,
+    ) -> Result<BundleImported, ServiceError> {
         let bundles = self.bundles;
         let _writing = bundles.local.begin_writing()?;
         let importer = Importer {
@@ -214,6 +219,7 @@ impl BundleImport<'_> {
             keyring: bundles.local.keyring.clone(),
             token_file: bundles.token_file.clone(),
             clock_fault: bundles.local.cluster.clock_fault(),
+            accepts_locked_out,
         };
         let run = move || -> Result<_, ServiceError> {
             let mut input = BufReader::new(file);
@@ -243,6 +249,7 @@ impl BundleImport<'_> {
             entities: stats.entities,
             changes: stats.changes,
             data: data.collect(),
+            own_writes_only: stats.own_writes_only,
             deferred: stats.deferred,
             differing: stats.differing,
             omitted: stats.omitted,

@@ -1,7 +1,8 @@
 //! Bundles between a leaf and the hubs: their recipient, their sender, and the join by bundle.
 //!
 //! Invariants: a leaf exports only for the hubs, and trusts only files that they have signed for
-//! it. A hub exchanges files only with keys that are valid in the registry.
+//! it. A hub exports only for keys that are valid in the registry. From a revoked key, it takes
+//! only that leaf's own writes, and after a lock-out only if the admin says so.
 
 use std::{
     fs::{self, File},
@@ -12,7 +13,7 @@ use std::{
 
 use grapevine_access::Grants;
 use grapevine_cluster::{
-    BundleLink, MemberList,
+    BundleLink, MemberList, SigningLeaf,
     registry::{BundleGrant, KeyState, Registry},
 };
 use grapevine_data::ServiceError;
@@ -146,16 +147,18 @@ pub(super) struct SignedImport {
     pub(super) token_file: PathBuf,
     /// A hub with a wrong clock cannot tell whether an invitation has expired.
     pub(super) clock_fault: Option<String>,
+    /// True if the admin accepts the file of a leaf that is locked out.
+    pub(super) accepts_locked_out: bool,
 }
 
 impl SignedImport {
     pub(super) fn run(&self, input: BufReader<File>) -> Result<ImportStats, ServiceError> {
         let Some(leaf) = self.keyring.leaf() else {
             let (mut file, sender) = BundleFile::open_signed(input, &self.keyring.hub_keys())?;
-            let name = self.admit(&mut file, &sender).inspect_err(|error| {
+            let signer = self.admit(&mut file, &sender).inspect_err(|error| {
                 tracing::warn!(key = %sender.key, %error, "refused the bundle of a leaf");
             })?;
-            return Ok(self.link.import(&self.importer, file, Some(&name))?);
+            return Ok(self.link.import(&self.importer, file, Some(&signer))?);
         };
         let (file, sender) = BundleFile::open_signed(input, std::slice::from_ref(&leaf.key_pair))?;
         if sender.key != leaf.hub_key {
@@ -172,18 +175,29 @@ impl SignedImport {
         Ok(stats)
     }
 
-    /// Returns the name of the leaf that has sent `file`. A new leaf joins.
+    /// Returns the leaf that has sent `file`. A new leaf joins.
     fn admit(
         &self,
         file: &mut BundleFile<BufReader<File>>,
         sender: &FileSender,
-    ) -> Result<String, ServiceError> {
+    ) -> Result<SigningLeaf, ServiceError> {
         let registry = Registry::new(self.link.store.clone(), self.keyring.clone());
+        let signer = |name, is_revoked| SigningLeaf { name, is_revoked };
         let request = JoinRequest::from_bytes(&sender.attachment);
         let request = match (registry.key_state(&sender.key)?, request) {
-            (KeyState::Leaf(name), _) => return Ok(name),
+            (KeyState::Leaf(name), _) => return Ok(signer(name, false)),
+            (KeyState::Revoked(name), _) => {
+                if self.accepts_locked_out || registry.is_replaced(&sender.key)? {
+                    return Ok(signer(name, true));
+                }
+                let detail = format!(
+                    "the leaf {name} is locked out, so a thief may have made this file; if you \
+                     trust it, take its writes with `grapevine bundle import --locked-out`"
+                );
+                return Err(ServiceError::conflict(Some("body"), detail));
+            }
             (KeyState::Unknown, Some(request)) => request,
-            (state, _) => return Err(refuse_key("body", state)),
+            (state @ KeyState::Unknown, None) => return Err(refuse_key("body", state)),
         };
         if let Some(fault) = &self.clock_fault {
             return Err(ServiceError::Unavailable(fault.clone()));
@@ -194,7 +208,7 @@ impl SignedImport {
         let grant = Handle::current().block_on(join).map_err(|refusal| {
             ServiceError::conflict(Some("body"), format!("the leaf cannot join: {refusal}"))
         })?;
-        Ok(grant.name().to_owned())
+        Ok(signer(grant.name().to_owned(), false))
     }
 
     /// The credential is the last file, so the token file has a valid token after any crash.

@@ -8,7 +8,8 @@
 //!   can garbage-collect a deletion.
 //! * *Evictions* say for which members garbage collection no longer waits. An evicted ship may
 //!   still have data that the office has deleted. So the office refuses its bundles, until the ship
-//!   has rejoined from a full bundle of the office.
+//!   has rejoined from a full bundle of the office. Only the own writes of a leaf with a key are
+//!   taken at once, because that file may be their last copy.
 //! * *Digests* show if the two sites have different data although they have the same writes.
 
 use std::{
@@ -55,6 +56,15 @@ pub struct BundleLink {
     pub driver: Option<Driver>,
 }
 
+/// The leaf whose key has signed a bundle.
+#[derive(Clone, Debug)]
+pub struct SigningLeaf {
+    /// The name under which the key has joined.
+    pub name: String,
+    /// True if the leaf was replaced or locked out.
+    pub is_revoked: bool,
+}
+
 impl BundleLink {
     /// Returns the reports and the evictions for [`BundleHeader::membership`]. Read the data after
     /// this call, so that the bundle has all writes that the report of this node names.
@@ -93,12 +103,12 @@ impl BundleLink {
 
     /// Imports a bundle. If this node was evicted and may rejoin from the bundle, it is a member
     /// again afterwards. A file that is not trusted brings only data: no access tokens, members or
-    /// reports. `leaf` is the name of the leaf whose key has signed the file.
+    /// reports.
     pub fn import(
         &self,
         importer: &Importer,
         input: BundleFile<impl Read + Seek>,
-        leaf: Option<&str>,
+        leaf: Option<&SigningLeaf>,
     ) -> Result<ImportStats, BundleError> {
         let is_trusted = input.is_trusted();
         let _importing = self
@@ -122,6 +132,10 @@ impl BundleLink {
             is_returning = matches!(admission, Admission::Rejoin | Admission::Returned);
             Ok(admission)
         })?;
+        if stats.own_writes_only {
+            // The leaf stays no member, so its reports and digests mean nothing here.
+            return Ok(stats);
+        }
         if is_trusted
             && leaf.is_none()
             && let Some((store, unix_ms)) = export
@@ -238,7 +252,7 @@ impl BundleLink {
 struct EvictionCheck<'a> {
     link: &'a BundleLink,
     is_trusted: bool,
-    leaf: Option<&'a str>,
+    leaf: Option<&'a SigningLeaf>,
     now_unix_ms: u64,
     /// The reports and evictions in the bundle; `None` until its header is read.
     exporter: Option<BundleMembership>,
@@ -256,15 +270,22 @@ impl EvictionCheck<'_> {
         };
         let our_store = self.link.store.identity().store_id;
         let our_evictions = self.link.member_list().read()?.known_evictions();
-        if let Some(name) = self.leaf {
+        if let Some(SigningLeaf { name, .. }) = self.leaf {
             // The store limits the system data of the file by these two fields.
             let leaf = LeafId::new(name);
-            if header.node != name || !leaf.owns_store(header.store) {
+            if header.node != *name || !leaf.owns_store(header.store) {
                 return Err(BundleError::Forged);
             }
             exporter.restrict_to_leaf(leaf, header.store, &our_evictions, self.now_unix_ms);
         }
         match our_evictions.relation(our_store, &exporter.evictions, header.store) {
+            BundleRelation::ExporterRejoins if self.leaf.is_some() => Ok(Admission::OwnWrites),
+            // The eviction may be forgotten, or the leaf has left by itself.
+            BundleRelation::Normal | BundleRelation::ImporterHasReturned
+                if self.leaf.is_some_and(|leaf| leaf.is_revoked) =>
+            {
+                Ok(Admission::OwnWrites)
+            }
             BundleRelation::Normal if self.is_trusted => Ok(Admission::Merge),
             BundleRelation::ImporterHasReturned if self.is_trusted => Ok(Admission::Returned),
             BundleRelation::ImporterRejoins(evictions)

@@ -8,8 +8,8 @@
 //!
 //! `local_write` turns a write of this node into an operation.
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
-//! `unseen_edits` and `rewrite`), `reset` (with `scoped_reset`), `repair`, `transition` (bootstraps
-//! and releases), and `index_steps`.
+//! `unseen_edits`, `rewrite` and `rejoin_on_behalf`), `reset` (with `scoped_reset`), `repair`,
+//! `transition` (bootstraps and releases), and `index_steps`.
 //! `replace` is the only place where the row of an entity changes, together with its log rows,
 //! index rows and digest. `history` stores the earlier versions of entities.
 
@@ -26,6 +26,7 @@ mod local_write;
 mod merge;
 mod origin;
 mod rejoin;
+mod rejoin_on_behalf;
 mod repair;
 mod replace;
 mod reset;

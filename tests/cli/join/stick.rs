@@ -114,7 +114,8 @@ async fn a_ship_joins_syncs_rejoins_and_is_locked_out_by_stick() {
 
     office.stdout("cluster forget ship");
     ship.stdout("kv put catch eel");
-    office.assert_fails(&format!("bundle import {stick}/back"), "rejoin first");
+    let old = office.stdout(&format!("bundle import {stick}/back --json"));
+    assert!(old.contains(r#""own_writes_only":true"#), "{old}");
     assert_eq!(sites.round_trip()["deferred"], 0);
     assert_eq!(office.stdout("kv get catch"), "eel");
 

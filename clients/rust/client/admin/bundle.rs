@@ -201,7 +201,28 @@ impl Bundles<'_> {
     /// [`Conflict`](crate::ProblemKind::Conflict) if the node cannot accept this file.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn import_with_key(&self, file: &Path, key: Option<&str>) -> Result<BundleImported> {
-        let mut call = Call::post("/v1/bundle")
+        self.send_bundle(Call::post("/v1/bundle"), file, key).await
+    }
+
+    /// Like [`Self::import`], but also takes the own writes of a leaf that is locked out. A thief
+    /// of that leaf can make such a file.
+    ///
+    /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// Those of [`Self::import`], and the [common errors](crate::ClientError#common-errors).
+    pub async fn import_locked_out(&self, file: &Path) -> Result<BundleImported> {
+        let call = Call::post("/v1/bundle").parameter("locked_out", true);
+        self.send_bundle(call, file, None).await
+    }
+
+    async fn send_bundle(
+        &self,
+        call: Call,
+        file: &Path,
+        key: Option<&str>,
+    ) -> Result<BundleImported> {
+        let mut call = call
             .repeatable()
             .body(MEDIA_TYPE, Payload::File(file.to_owned()))?;
         if let Some(key) = key {

@@ -58,6 +58,11 @@ pub struct BundleImported {
     #[serde(default)]
     #[schema(required)]
     pub data: BTreeMap<String, BundleCounts>,
+    /// True if the bundle is from a leaf that was evicted, replaced or locked out. The hub has
+    /// taken only that leaf's own writes, and the leaf is still no member.
+    #[serde(default)]
+    #[schema(required)]
+    pub own_writes_only: bool,
     /// How many partitions were left out, because the other node lacks deletions that were
     /// garbage-collected here, or does not know yet that this node has rejoined. Their data comes
     /// after it has imported a new bundle of this node.

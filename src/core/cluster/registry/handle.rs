@@ -86,6 +86,13 @@ impl Registry {
         })
     }
 
+    /// Returns true if a new computer has replaced this key, and nobody has locked it out.
+    pub fn is_replaced(&self, key: &PublicKey) -> Result<bool, StoreError> {
+        let id = RegistryEntry::key_id(key.bytes());
+        let entity = self.store.snapshot().entity(&id)?.unwrap_or_default();
+        Ok(RegistryEntry::successor(&entity).is_some())
+    }
+
     /// Returns the valid key of a leaf; of several, the first that joined. Blocks while it reads.
     pub fn leaf_key(&self, name: &str) -> Result<Option<PublicKey>, StoreError> {
         let registry = self.read_blocking()?;

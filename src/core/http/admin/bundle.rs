@@ -10,11 +10,15 @@ use axum::http::{HeaderValue, StatusCode};
 use grapevine_api::{BackupStatus, BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
 use grapevine_model::MAX_CUT_BYTES;
 use grapevine_service::{Caller, ServiceError};
+use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
     openapi::describe::SkipDamagedHeader,
-    request::{ApiRequest, ApiResult, body::parse, content, empty, ok_json, streamed::streamed},
+    request::{
+        ApiRequest, ApiResult, body::parse, content, empty, ok_json, query::flag,
+        streamed::streamed,
+    },
     server::body_file::spool,
 };
 
@@ -33,6 +37,15 @@ struct FileKeyHeader {
     /// cluster secret. The node then leaves out the access tokens and members of the file.
     #[param(rename = "Grapevine-File-Key", pattern = "^[0-9a-fA-F]{64}$")]
     key: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ImportQuery {
+    /// Also accept the file of a leaf that is locked out.
+    #[param(value_type = Option<bool>, example = false)]
+    locked_out: Option<String>,
 }
 
 /// Export a bundle
@@ -78,10 +91,11 @@ pub(crate) async fn token(request: ApiRequest) -> ApiResult {
 /// changes nothing. A node that was evicted rejoins from a bundle that was exported without a token.
 ///
 /// A hub needs the role `admin`, and a leaf that has joined by invitation the role `write` for all
-/// data. The bundle of a new leaf is also its request to join.
+/// data. The bundle of a new leaf is also its request to join. From a leaf that was evicted or
+/// replaced, a hub takes only that leaf's own writes.
 #[utoipa::path(
     post, path = "/v1/bundle", tag = "admin: backups", operation_id = "importBundle",
-    params(FileKeyHeader),
+    params(ImportQuery, FileKeyHeader),
     request_body(
         content(("application/octet-stream")),
         description = "A bundle that another node exported"
@@ -94,20 +108,21 @@ pub(crate) async fn token(request: ApiRequest) -> ApiResult {
         ),
         (
             status = 409,
-            description = "The bundle is not sealed for this node, is from a leaf without a \
-                valid key, belongs to another cluster, has times far in the future, \
+            description = "The bundle is not sealed for this node, is from a leaf that is \
+                unknown or locked out, belongs to another cluster, has times far in the future, \
                 needs data that this node does not hold, or one of the two nodes was evicted and \
                 cannot rejoin from it"
         )
     )
 )]
-pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn post(mut request: ApiRequest<ImportQuery>) -> ApiResult {
+    let accepts_locked_out = flag("locked_out", request.query.locked_out.as_deref())?;
     let body = request.take_body();
     let key = request.headers().get(FILE_KEY_HEADER);
     let key = key.map(|key| key.to_str().unwrap_or_default());
     let import = request.state.bundles.begin_import(&request.caller, key)?;
     let file = spool(&request.state.spool, body, "bundle", MAX_BUNDLE_BYTES).await?;
-    ok_json(&import.run(file).await?)
+    ok_json(&import.run(file, accepts_locked_out).await?)
 }
 
 /// Download a backup of this node

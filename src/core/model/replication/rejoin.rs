@@ -53,6 +53,9 @@ pub enum RejoinKind {
     ResetPage(LeafId, EntityRange),
     /// The end of a reset by pages: it only takes the vector and the GC frontier.
     ResetEnd(LeafId),
+    /// This hub takes some writes of an evicted leaf that cannot rejoin, and adds the writes of
+    /// that rejoin. It claims nothing, and ignores the vector and the GC frontier of the operation.
+    OnBehalf,
 }
 
 /// Consecutive entities of a partition. `None` stands for the respective end of the partition.

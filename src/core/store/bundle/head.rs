@@ -1,7 +1,7 @@
 //! Decides from the head of a partition in a bundle how the partition's pages are imported.
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
-use grapevine_model::{PartitionId, PartitionState, RejoinCause};
+use grapevine_model::{LeafId, PartitionId, PartitionState, RejoinCause};
 
 use super::{BundleError, format::PartitionHead};
 use crate::State;
@@ -21,6 +21,9 @@ pub enum Admission {
     /// The bundle may be forged or foreign. The partitions of the system are left out, and none
     /// is rejoined or repaired.
     DataOnly,
+    /// The writer is a leaf with a key, and no member: it was evicted, replaced or locked out. This
+    /// hub takes only the leaf's own writes of user data.
+    OwnWrites,
 }
 
 /// The action of an import on a partition.
@@ -34,6 +37,13 @@ pub enum Plan {
     /// It stores the cells that a scoped leaf may write, and claims none of them: this node lacks
     /// writes that the leaf has.
     Unclaimed,
+    /// It takes the own writes of a leaf that is no member, and adds the writes of its rejoin.
+    OnBehalf {
+        /// The writer of the bundle.
+        leaf: LeafId,
+        /// False if this node lacks writes that the leaf has. It then claims nothing.
+        is_clean: bool,
+    },
     /// It merges the pages, and repairs the entities that differ nevertheless. The bundle has the
     /// whole partition, and each node has all deletions that the other has collected.
     Repair,
@@ -49,6 +59,20 @@ pub enum Plan {
     Defer,
     /// Nothing: this node does not have the partition.
     Absent,
+}
+
+impl Plan {
+    /// Returns true if the pages are stored, but the vector does not advance.
+    pub(super) const fn is_unclaimed(self) -> bool {
+        matches!(
+            self,
+            Self::Unclaimed
+                | Self::OnBehalf {
+                    is_clean: false,
+                    ..
+                }
+        )
+    }
 }
 
 impl PartitionHead {

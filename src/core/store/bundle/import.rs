@@ -166,11 +166,13 @@ impl Importer {
         let mut ops = PendingOps::new(&self.store);
         let mut apply = |piece| match piece {
             Piece::Partition(head) => {
-                if admit(&header)? != admission {
+                let current = admit(&header)?;
+                if current != admission && current != Admission::OwnWrites {
                     return Err(BundleError::ReaderEvicted);
                 }
-                let plan = self.plan(&head, admission, &index)?;
-                imported.deferred += u64::from(matches!(plan, Plan::Defer | Plan::Unclaimed));
+                imported.own_writes_only |= current == Admission::OwnWrites;
+                let plan = self.plan(&head, current, &index)?;
+                imported.deferred += u64::from(plan == Plan::Defer || plan.is_unclaimed());
                 imported
                     .skipped
                     .extend((plan == Plan::Absent).then_some(head.partition));
@@ -214,19 +216,27 @@ impl Importer {
     ) -> Result<Plan, BundleError> {
         let is_untrusted = admission == Admission::DataOnly;
         let is_system = PartitionSet::SYSTEM.contains(head.partition);
-        if is_untrusted && is_system {
+        if is_system && (is_untrusted || admission == Admission::OwnWrites) {
             return Ok(Plan::Skip);
         }
         let ahead_ms = head.clock.unix_ms().saturating_sub(self.now_unix_ms);
         // A leaf must not move our clock so far that other hubs refuse it.
         let max_ahead_ms = MAX_CLOCK_AHEAD_MS / if index.leaf_check.is_some() { 2 } else { 1 };
         if ahead_ms > max_ahead_ms {
-            return Err(BundleError::Clock { ahead_ms });
+            let excess_ms = ahead_ms - max_ahead_ms;
+            return Err(BundleError::Clock {
+                ahead_ms,
+                excess_ms,
+            });
         }
         let snapshot = self.store.snapshot();
         let partition = head.partition;
         if !snapshot.state().present().contains(partition) {
             return Ok(Plan::Absent);
+        }
+        if admission == Admission::OwnWrites {
+            let check = index.leaf_check.as_ref().ok_or(BundleError::Forged)?;
+            return check.plan_on_behalf(head);
         }
         if let Some(check) = &index.leaf_check
             && let Some(plan) = check.plan(head)?
@@ -384,7 +394,7 @@ impl<'a> PendingOps<'a> {
         let leaf = self.store.identity().resetting_leaf(head.partition);
         self.current = PartitionImport::begin(head, plan, ours)
             .map(|import| import.at_leaf(leaf).within(scope));
-        self.is_incomplete = plan == Plan::Unclaimed;
+        self.is_incomplete = plan.is_unclaimed();
     }
 
     fn page(&mut self, entities: Vec<EntityCells>) -> Result<(), BundleError> {

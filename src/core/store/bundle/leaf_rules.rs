@@ -96,6 +96,25 @@ impl LeafCheck {
         }
     }
 
+    /// Returns the plan for a partition of user data, if the leaf is no member.
+    pub(super) fn plan_on_behalf(&self, head: &PartitionHead) -> Result<Plan, BundleError> {
+        let ours = &self.ours.partition(head.partition).vector;
+        let missing = ours.lag_behind(&scope_rules::without_mark(&head.base));
+        if missing > 0 {
+            return Err(BundleError::Base { missing });
+        }
+        // A write of another node may have replaced one of the leaf. If this hub lacks it, a claim
+        // would break invariant 1.
+        let is_clean = if self.scope.is_some() {
+            self.allows(head, &[]) && !self.refused.contains(head.partition)
+        } else {
+            let mut ahead = head.vector.raised_above(ours);
+            ours.includes(&head.frontier.vector) && ahead.all(|(writer, _)| self.leaf.owns(writer))
+        };
+        let leaf = self.leaf;
+        Ok(Plan::OnBehalf { leaf, is_clean })
+    }
+
     fn allows(&self, head: &PartitionHead, entities: &[EntityCells]) -> bool {
         let ours = &self.ours.partition(head.partition).vector;
         match &self.scope {

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
-use grapevine_crdt::raw::{Entity, Seq, VersionVector};
+use grapevine_crdt::raw::{Entity, FieldCell, Seq, VersionVector};
 use grapevine_model::{
     CellName, Claim, ClusterMark, EntityCells, EntityId, EntityState, Frontier, LeafId, LeafScope,
-    Op, PartitionSet, PartitionState, RejoinBuilder, short_hash,
+    Op, PartitionSet, PartitionState, Rejoin, RejoinBuilder, RejoinKind, short_hash,
 };
 
 use super::{BundleError, PartitionHead, Plan};
@@ -26,6 +26,8 @@ pub struct PartitionImport {
     /// In a reset of user data, the hashes of the keys in the bundle. Its pages are not sorted by
     /// key, so only their end shows which entities it lacks.
     key_hashes: BTreeSet<u128>,
+    /// Our vector at the beginning.
+    covered: VersionVector,
 }
 
 impl PartitionImport {
@@ -39,6 +41,12 @@ impl PartitionImport {
                 head.frontier = Frontier::default();
                 None
             }
+            Plan::OnBehalf { leaf, .. } => {
+                let own = head.vector.iter().filter(|(writer, _)| leaf.owns(*writer));
+                head.vector = own.collect();
+                head.frontier = Frontier::default();
+                None
+            }
             Plan::Rejoin(cause) => Some((RejoinBuilder::new(cause), ours.vector.clone())),
             Plan::Skip | Plan::Defer | Plan::Absent => return None,
         };
@@ -48,6 +56,7 @@ impl PartitionImport {
             rejoin,
             scope: None,
             key_hashes: BTreeSet::new(),
+            covered: ours.vector.clone(),
         })
     }
 
@@ -141,6 +150,24 @@ impl PartitionImport {
         let partition = self.head.partition;
         if let Some(scope) = &self.scope {
             scope.retain_writable(&mut entities);
+        }
+        if let Plan::OnBehalf { leaf, .. } = self.plan {
+            for entity in &mut entities {
+                // A merge ignores the covered cells. They show the rejoin what the leaf has edited.
+                entity.cells.retain(|FieldCell { cell, .. }| {
+                    leaf.owns(cell.dot.replica) || self.covered.covers(cell.dot)
+                });
+            }
+            entities.retain(|entity| !entity.cells.is_empty());
+            let rejoin = Rejoin {
+                kind: RejoinKind::OnBehalf,
+                ..Rejoin::default()
+            };
+            return Ok(Op {
+                partition,
+                entities,
+                claim: Claim::Rejoin(Box::new(rejoin)),
+            });
         }
         if self.is_paged_reset() && !entities.is_empty() {
             let keys = entities

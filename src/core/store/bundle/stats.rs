@@ -20,6 +20,8 @@ pub struct ImportStats {
     pub items: BTreeMap<&'static str, ItemCounts>,
     /// The number of partitions that were left out until the writer has a new bundle of this node.
     pub deferred: u64,
+    /// True if the writer is a leaf that is no member, so that only its own writes were taken.
+    pub own_writes_only: bool,
     /// The number of partitions that still differ although both nodes have the same writes.
     pub differing: u64,
     /// The partitions that the writer of the bundle has.

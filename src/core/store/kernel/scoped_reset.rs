@@ -78,7 +78,7 @@ impl WriteBatch<'_> {
                 let all = EntityRange::default();
                 self.reset_range((partition, state), &reset, &all, entities, usize::MAX)?;
             }
-            RejoinKind::ResetEnd(_) | RejoinKind::Merge => {}
+            RejoinKind::ResetEnd(_) | RejoinKind::Merge | RejoinKind::OnBehalf => {}
         }
         let vector = with_own_entries(leaf, partition, &rejoin.vector, &state.vector);
         self.set_vector((partition, state), &vector, &rejoin.frontier)?;
