@@ -13,7 +13,10 @@ use std::{
 use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{EntityCells, EntityId, Frontier, Invalid, PartitionId, PartitionSet};
 use grapevine_secret::Fingerprint;
-use grapevine_util::codec::{self, CodecError};
+use grapevine_util::{
+    advice,
+    codec::{self, CodecError},
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -143,11 +146,15 @@ pub enum BundleError {
     },
     /// The clock of the node that wrote the bundle is too far ahead.
     #[error(
-        "the clock of the node that wrote the bundle is {ahead_ms} ms ahead of this node's clock; correct the clock that is wrong"
+        "the clock of the node that wrote the bundle is {ahead_ms} ms ahead of this node's clock; \
+         correct the clock that is wrong. If that node has written with a wrong clock, {}",
+        advice::clock_lead(*.excess_ms)
     )]
     Clock {
         /// How far it is ahead, in milliseconds.
         ahead_ms: u64,
+        /// How much of that is beyond the limit.
+        excess_ms: u64,
     },
     /// The bundle needs writes that this node does not have.
     #[error(
@@ -199,8 +206,8 @@ pub enum BundleError {
     /// the bundle is applied, the partitions before this one are imported.
     #[error(
         "the node that wrote the bundle was forgotten by the cluster, and has to rejoin first: \
-         export a bundle here without a token (for a leaf: with --for NAME), import it there, \
-         and then export there without a token"
+         export a bundle here without a token, import it there, and then export there without a \
+         token"
     )]
     WriterEvicted,
     /// Some data cannot be encoded.

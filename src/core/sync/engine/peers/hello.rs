@@ -2,6 +2,8 @@
 //!
 //! A peer whose clock could damage ours is refused before any data is exchanged.
 
+use grapevine_util::advice;
+
 use crate::PeerInfo;
 
 /// How far a hybrid logical clock may be ahead of our wall clock: 10 minutes, in milliseconds.
@@ -43,12 +45,13 @@ pub enum Refusal {
     },
     /// Its hybrid logical clock is too far ahead.
     #[error(
-        "its logical clock is {ahead_ms} ms ahead of our wall clock; at most {MAX_CLOCK_AHEAD_MS} ms are allowed, \
-         and for a leaf {MAX_LEAF_CLOCK_AHEAD_MS} ms"
+        "its logical clock is ahead of our wall clock, because it has written with a wrong clock; \
+         {}",
+        advice::clock_lead(*.excess_ms)
     )]
     LogicalClock {
-        /// How far it is ahead.
-        ahead_ms: u64,
+        /// How far it is beyond the limit. After this time, the peer is accepted.
+        excess_ms: u64,
     },
     /// It is a leaf, and this node has a layout.
     #[error("it has a metered link, but its cluster is sharded; set its `link` to `normal`")]
@@ -106,7 +109,8 @@ pub fn check_hello(
         MAX_CLOCK_AHEAD_MS
     };
     if ahead_ms > max_ahead_ms {
-        return Err(Refusal::LogicalClock { ahead_ms });
+        let excess_ms = ahead_ms - max_ahead_ms;
+        return Err(Refusal::LogicalClock { excess_ms });
     }
     Ok(())
 }
@@ -176,9 +180,7 @@ mod tests {
         let ahead = Timestamp::from_unix_ms(1_000_001 + MAX_CLOCK_AHEAD_MS);
         assert_eq!(
             refused(|theirs| theirs.clock = ahead),
-            Err(Refusal::LogicalClock {
-                ahead_ms: MAX_CLOCK_AHEAD_MS + 1
-            })
+            Err(Refusal::LogicalClock { excess_ms: 1 })
         );
     }
 }
