@@ -3,20 +3,20 @@
 //! The command reads the file itself, and sends only the selected entities, in chunks. If only the
 //! node can decrypt the file, it sends all of it.
 
-use std::path::PathBuf;
+use std::{fs::File, io::BufWriter, path::PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
 use grapevine_client::{RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryReport};
 use grapevine_model::RecoveryFilter;
-use grapevine_store::bundle::{BundleFile, FileKeys, Selection, encode_chunk};
+use grapevine_store::bundle::{BundleFile, FileKeys, LostWrites, Selection, encode_chunk};
 use serde_json::json;
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use super::secret_file::{FileAccess, SecretFile, bundle_input};
 use crate::{
     nodes::OneNode,
-    terminal::{Output, printable, progress, unquoted},
+    terminal::{Output, input::Input, printable, progress, unquoted},
 };
 
 /// Bring deleted or changed data back from a backup, while the cluster runs
@@ -32,7 +32,8 @@ use crate::{
 )]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Recover {
-    /// Backup, or a bundle that was exported without --since; `-` is standard input
+    /// Backup, a bundle that was exported without --since, or the directory lost-writes of a leaf;
+    /// `-` is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Only these collections: contacts, counters, kv, topics, maps, sets [default: all]
@@ -83,15 +84,23 @@ impl Recover {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
-        let input = bundle_input(&self.file).await?;
+        let is_directory = self.file.is_dir();
+        let input = if is_directory {
+            let directory = self.file.clone();
+            let pack = move |out: &File| Ok(LostWrites::pack(&directory, BufWriter::new(out))?);
+            Input::generate(&self.file, pack).await?
+        } else {
+            bundle_input(&self.file).await?
+        };
         let access = self.secret.access(&input)?;
         let options = RecoveryOptions {
             collections: self.collection,
             prefix: self.prefix.unwrap_or_default(),
             overwrite: self.overwrite,
             dry_run: self.dry_run,
-            // The chunks have no seal. The command has checked that of their file.
-            foreign: self.foreign || matches!(access, FileAccess::Key(_)),
+            // The chunks have no seal. The command has checked that of their file. A leaf has no
+            // secret with which it could seal its lost writes.
+            foreign: self.foreign || is_directory || matches!(access, FileAccess::Key(_)),
         };
         let filter = RecoveryFilter::new(&options.collections, &options.prefix)?;
         let mut output = Output::new(self.json);

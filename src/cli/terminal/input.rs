@@ -44,16 +44,28 @@ impl Input {
                 _temporary: None,
             });
         }
+        let source = path.clone();
+        Self::generate(&path, move |copy| {
+            let source = open_input(&source)?;
+            check(&mut Tee { source, copy })
+        })
+        .await
+    }
+
+    /// Lets `write` make the content of the input `path`, in a temporary file.
+    pub(crate) async fn generate(
+        path: &Path,
+        write: impl FnOnce(&File) -> anyhow::Result<()> + Send + 'static,
+    ) -> anyhow::Result<Self> {
+        let name = name(path);
         let copying = spawn_blocking(move || {
-            let source = open_input(&path)?;
             let (copy, temporary) = NamedTempFile::new().context(NO_COPY)?.into_parts();
             let path = descriptor_path(&copy).unwrap_or_else(|| temporary.to_path_buf());
             // This deletes the name, unless `path` needs it. A file without a name disappears even
             // if the process is killed.
             let temporary = Some(temporary).filter(|name| **name == *path);
-            let mut tee = Tee { source, copy };
-            check(&mut tee)?;
-            anyhow::Ok((path, tee.copy, temporary))
+            write(&copy)?;
+            anyhow::Ok((path, copy, temporary))
         });
         let (path, copy, temporary) = copying
             .await?
@@ -89,12 +101,12 @@ fn descriptor_path(_file: &File) -> Option<PathBuf> {
     None
 }
 
-struct Tee {
+struct Tee<'a> {
     source: Box<dyn Read>,
-    copy: File,
+    copy: &'a File,
 }
 
-impl Read for Tee {
+impl Read for Tee<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.source.read(buffer)?;
         match self.copy.write_all(&buffer[..count]) {

@@ -31,6 +31,7 @@ mod gossip;
 mod join;
 mod losses;
 mod lost_time;
+mod lost_writes;
 mod member_list;
 mod names;
 pub mod registry;
@@ -38,7 +39,7 @@ mod shard_map;
 pub mod transport;
 mod view;
 
-pub use bundle_link::BundleLink;
+pub use bundle_link::{BundleLink, SigningLeaf};
 pub use copy::{cluster_of_copy, make_copy};
 pub use discovery::{Discovery, FoundHubs};
 pub use driver::{Alarms, Health, RefusedStatus};
@@ -51,6 +52,7 @@ pub use grapevine_sync::engine::{BlockCause, BlockedBy, Divergence, GcProgress};
 use grapevine_util::mutex;
 pub use join::{JOIN_PATIENCE, JoinError, join};
 pub use losses::loss_count;
+pub use lost_writes::{lost_writes_warning, publish_lost_writes};
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };

@@ -43,8 +43,8 @@ use super::{
     },
 };
 use crate::{
-    UsageMeter, error::WriteError, files::data::disk_reads::DiskReads, run_blocking,
-    runtime::Erased, scan_usage,
+    UsageMeter, bundle::LossyReset, error::WriteError, files::data::disk_reads::DiskReads,
+    run_blocking, runtime::Erased, scan_usage,
 };
 
 /// The way in which a batch is committed.
@@ -87,6 +87,8 @@ struct Inner {
     /// The number of reopens and of changes to the partition of the schemas, at the last comparison
     /// of the indexes with the schemas. A reopen counts because a rebuild copies no index.
     reconciled: tokio::sync::Mutex<Option<(u64, u64)>>,
+    /// The last reset whose lost writes were saved. Its further pages need not look for them.
+    saved_reset: Mutex<Option<LossyReset>>,
 }
 
 impl Store {
@@ -192,6 +194,7 @@ impl Store {
                 suspended,
                 closed: is_closed,
                 reconciled: tokio::sync::Mutex::default(),
+                saved_reset: Mutex::default(),
             }),
         })
     }
@@ -411,6 +414,7 @@ impl Store {
         op: Op,
         announced: Timestamp,
     ) -> Result<oneshot::Receiver<Result<Outcome, StoreError>>, StoreError> {
+        self.save_lost_writes(&op).await?;
         let (reply, outcome) = oneshot::channel();
         let job = Job::QueuedWrite(Box::new(PeerOperation::new(op, announced, reply)));
         let sent = self.inner.queue.send(job).await;
@@ -425,6 +429,7 @@ impl Store {
         announced: Timestamp,
         changes: oneshot::Sender<Vec<ItemChange>>,
     ) -> Result<oneshot::Receiver<Result<Outcome, StoreError>>, StoreError> {
+        self.save_lost_writes(&op).await?;
         let (reply, outcome) = oneshot::channel();
         let job = Job::QueuedWrite(Box::new(BundleOperation {
             operation: PeerOperation::new(op, announced, reply),
@@ -434,6 +439,26 @@ impl Store {
         let sent = self.inner.queue.send(job).await;
         sent.map_err(|_closed| StoreError::Closed)?;
         Ok(outcome)
+    }
+
+    /// Saves the records of which `op` would drop the last copy. If that fails, the reset waits.
+    async fn save_lost_writes(&self, op: &Op) -> Result<(), StoreError> {
+        let Some(reset) = LossyReset::new(self, op) else {
+            return Ok(());
+        };
+        if lock(&self.inner.saved_reset).as_ref() == Some(&reset) {
+            return Ok(());
+        }
+        let store = self.clone();
+        let saving = run_blocking(move || reset.save(&store).map(|()| reset));
+        let reset = saving.await.map_err(|_| StoreError::Closed)?;
+        let reset = reset.map_err(|error| {
+            StoreError::NoSpace(format!(
+                "cannot save the writes that the hubs have lost: {error}"
+            ))
+        })?;
+        *lock(&self.inner.saved_reset) = Some(reset);
+        Ok(())
     }
 
     /// Applies operations that have no timestamps, and waits until all are durable.

@@ -2,11 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{Read, Seek},
+    io::{Read, Seek, Write},
 };
 
 use grapevine_crdt::raw::{FieldCell, Timestamp, VersionVector};
-use grapevine_model::{EntityCells, Frontier, RecoveryFilter, set::SetKey};
+use grapevine_model::{EntityCells, Frontier, PartitionId, RecoveryFilter, set::SetKey};
 
 use super::{
     format::{BundleError, BundleHeader, BundleWriter, PartitionHead, Section},
@@ -108,34 +108,66 @@ fn set_with_lifetimes(entity: &EntityCells) -> Option<SetKey> {
     SetKey::from_id(&entity.id).filter(|set| set.id() == entity.id)
 }
 
-/// Encodes a chunk as a bundle that is good only for a recovery. An import refuses it for its
-/// clock.
+/// Encodes a chunk as a bundle that is good only for a recovery.
 pub fn encode_chunk(header: &BundleHeader, chunk: &[EntityCells]) -> Result<Vec<u8>, BundleError> {
-    let header = BundleHeader {
-        is_full: false,
-        membership: Vec::new(),
-        ..header.clone()
-    };
     let mut bytes = Vec::new();
-    let mut writer = BundleWriter::begin(&mut bytes, header)?;
-    let mut partitions = 0;
+    let mut writer = RecoveryWriter::begin(&mut bytes, header)?;
     for page in chunk.chunk_by(|one, other| one.id.partition() == other.id.partition()) {
-        writer.section(&Section::Partition(PartitionHead {
-            partition: page[0].id.partition(),
-            base: VersionVector::default(),
-            vector: VersionVector::default(),
-            frontier: Frontier::default(),
-            clock: Timestamp::MAX,
-        }))?;
-        writer.section(&Section::Page(page.to_vec()))?;
-        partitions += 1;
+        writer.page(page.to_vec())?;
     }
-    writer.section(&Section::End {
-        partitions,
-        entities: chunk.len() as u64,
-    })?;
     writer.finish()?;
     Ok(bytes)
+}
+
+/// Writes a bundle that is good only for a recovery. An import refuses it for its clock.
+pub(super) struct RecoveryWriter<W> {
+    writer: BundleWriter<W>,
+    current: Option<PartitionId>,
+    partitions: u64,
+    entities: u64,
+}
+
+impl<W: Write> RecoveryWriter<W> {
+    pub(super) fn begin(out: W, header: &BundleHeader) -> Result<Self, BundleError> {
+        let header = BundleHeader {
+            is_full: false,
+            membership: Vec::new(),
+            ..header.clone()
+        };
+        Ok(Self {
+            writer: BundleWriter::begin(out, header)?,
+            current: None,
+            partitions: 0,
+            entities: 0,
+        })
+    }
+
+    /// Adds whole entities of one partition. The partitions must come in their order.
+    pub(super) fn page(&mut self, page: Vec<EntityCells>) -> Result<(), BundleError> {
+        let Some(partition) = page.first().map(|entity| entity.id.partition()) else {
+            return Ok(());
+        };
+        if self.current.replace(partition) != Some(partition) {
+            self.partitions += 1;
+            self.writer.section(&Section::Partition(PartitionHead {
+                partition,
+                base: VersionVector::default(),
+                vector: VersionVector::default(),
+                frontier: Frontier::default(),
+                clock: Timestamp::MAX,
+            }))?;
+        }
+        self.entities += page.len() as u64;
+        self.writer.section(&Section::Page(page))
+    }
+
+    pub(super) fn finish(mut self) -> Result<(), BundleError> {
+        self.writer.section(&Section::End {
+            partitions: self.partitions,
+            entities: self.entities,
+        })?;
+        self.writer.finish()
+    }
 }
 
 /// Calls `visit` once for each selected entity, with its pass.
