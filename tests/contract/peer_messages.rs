@@ -246,6 +246,7 @@ fn messages() -> Vec<Message> {
             digest: 2,
             unclaimed_hash: Some(3),
         }),
+        Message::Revoked("no".to_owned()),
     ]
 }
 

@@ -41,7 +41,8 @@ impl NodeHealth {
         let read = self.store.snapshot().entity(&probe);
         // A leaving node refuses writes, and its data gets old.
         let leaving = "this node is leaving its cluster, or has left it; it takes no writes";
-        let is_leaving = self.cluster.is_leaving();
+        let leaving = self.cluster.is_leaving().then_some(leaving);
+        let leaving = leaving.or_else(|| self.cluster.revocation());
         let clock = self.cluster.clock_fault();
         let clock = clock.or_else(|| self.cluster.future_timestamps_error());
         let disk = self
@@ -54,7 +55,7 @@ impl NodeHealth {
             .is_some_and(|issuer| issuer.keys().is_none());
         let no_keys = "this node has never loaded `jwt_keys`, so it refuses all JWTs; see its log";
         [
-            ("leaving", is_leaving.then(|| leaving.to_owned())),
+            ("leaving", leaving.map(str::to_owned)),
             ("reads", read.err().map(|error| error.to_string())),
             ("writes", self.store.write_fault().or(disk)),
             ("cluster", self.cluster.unmet()),

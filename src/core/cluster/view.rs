@@ -203,6 +203,11 @@ pub trait ClusterView: MemberView {
     /// Returns true if this node is leaving or has left. It then refuses writes.
     fn is_leaving(&self) -> bool;
 
+    /// Returns why this leaf refuses writes, if it has learned that it is locked out or replaced.
+    fn revocation(&self) -> Option<&'static str> {
+        self.driver()?.revocation()
+    }
+
     /// Returns why this node should accept no writes now, if it knows that its own clock is wrong.
     fn clock_fault(&self) -> Option<String>;
 

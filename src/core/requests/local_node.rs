@@ -99,10 +99,13 @@ impl LocalNode {
     }
 
     /// Begins writes. Refuses them while the clock is wrong, or if this node is leaving its
-    /// cluster. Keep the returned guard until the writes are durable: the node does not leave
-    /// before.
+    /// cluster or is locked out. Keep the returned guard until the writes are durable: the node
+    /// does not leave before.
     pub fn begin_writing(&self) -> Result<RwLockReadGuard<'_, ()>, ServiceError> {
         self.check_clock()?;
+        if let Some(reason) = self.cluster.revocation() {
+            return Err(ServiceError::Unavailable(reason.to_owned()));
+        }
         match self.writing.try_read() {
             Ok(writing) if !self.cluster.is_leaving() => Ok(writing),
             _ => {

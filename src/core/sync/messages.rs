@@ -386,6 +386,9 @@ pub enum Message {
     DigestRequest(PartitionId),
     /// The response of its hub.
     Digest(ScopeDigest),
+    /// Like [`Self::Refused`], from a hub to a leaf that was locked out or replaced. The leaf then
+    /// refuses the writes of its clients.
+    Revoked(String),
 }
 
 /// The endpoint that serves the calls on a connection.

@@ -40,7 +40,7 @@ use super::{
     control::ControlSender,
     event_loop::EventLoop,
     guards::Guards,
-    leaf::uplink,
+    leaf::{revocation::Revocation, uplink},
     links::{
         accounts::TrafficStats,
         session::{self, MAX_ROOM_OF_ALL_BYTES},
@@ -118,6 +118,7 @@ impl Driver {
             join_permits: Semaphore::new(MAX_JOINS),
             registry: Registry::new(store.clone(), config.keyring.clone()),
             credentials: Credentials::new(store.clone(), config.keyring.clone()),
+            revocation: Revocation::read(store.directory(), &config.keyring),
             config,
             store,
             clock,
@@ -259,6 +260,12 @@ impl Driver {
     pub fn hub_warning(&self) -> Option<String> {
         let uplink = self.shared.open_uplink()?;
         lock(&uplink.warning).clone()
+    }
+
+    /// Returns why this leaf refuses writes, if a hub has said that its key is revoked.
+    #[must_use]
+    pub fn revocation(&self) -> Option<&'static str> {
+        self.shared.revocation.reason()
     }
 
     /// Returns true if this node has damaged entities of which no peer that is up has a copy.

@@ -22,6 +22,7 @@ use super::{
     clock::ClockMonitor,
     connect::{credentials::Credentials, handshake_limit::Handshakes, refusals::Refusals},
     guards::Guards,
+    leaf::revocation::Revocation,
     links::accounts::TrafficStats,
     topology::overlay::Selection,
     transfer::partials::PartialPages,
@@ -124,6 +125,7 @@ pub(super) struct Shared {
     pub(super) join_permits: Semaphore,
     pub(super) registry: Registry,
     pub(super) credentials: Credentials,
+    pub(super) revocation: Revocation,
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
     pub(super) gossip_sender: mpsc::Sender<(SocketAddr, Bytes)>,
     /// Accepted connections for calls, for each channel.

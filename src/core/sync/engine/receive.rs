@@ -55,7 +55,8 @@ impl Engine {
             | Message::Call { .. }
             | Message::Condition(_)
             | Message::Fitness(_)
-            | Message::Refused(_) => {}
+            | Message::Refused(_)
+            | Message::Revoked(_) => {}
             Message::Pull(DeltaRequest { id, .. })
             | Message::RejoinPull { id, .. }
             | Message::List { id, .. }

@@ -114,7 +114,10 @@ impl<'a> Thief<'a> {
         let (mut link, mut hello) = self.dial().await?;
         change(&mut hello);
         send(&link, &Message::Hello(hello.clone(), Vec::new()));
-        let is_refused = matches!(receive(&mut link).await?, Message::Refused(_));
+        let is_refused = matches!(
+            receive(&mut link).await?,
+            Message::Refused(_) | Message::Revoked(_)
+        );
         (!is_refused).then_some(SyncLink { link, hello })
     }
 

@@ -158,8 +158,16 @@ async fn introduce(
         Message::Refused(reason) if identity == PeerIdentity::Hub => {
             return Err(HandshakeError::RefusedByHub(reason));
         }
+        Message::Revoked(reason) if identity == PeerIdentity::Hub => {
+            shared.revocation.set(true).await;
+            return Err(HandshakeError::RefusedByHub(reason));
+        }
         _ => return Err(HandshakeError::NoHello),
     };
+    if identity == PeerIdentity::Hub {
+        // A hub introduces itself only to a valid key.
+        shared.revocation.set(false).await;
+    }
     let is_handover = purpose == Purpose::Calls(EndpointId::ReplicaIds);
     let checked = shared
         .credentials
@@ -245,7 +253,12 @@ async fn refuse_key(shared: &Shared, mut connection: Connection, error: &Credent
 }
 
 fn send_refusal(link: &Link, error: &CredentialError) {
-    if let Ok(frame) = Frame::encode(&Message::Refused(error.to_string())) {
+    let message = if matches!(error, CredentialError::LockedOut(_)) {
+        Message::Revoked(error.to_string())
+    } else {
+        Message::Refused(error.to_string())
+    };
+    if let Ok(frame) = Frame::encode(&message) {
         link.sender.send_control(frame);
     }
     link.sender.finish();

@@ -67,6 +67,7 @@ pub(crate) fn filter(
         | Message::HubReport { .. }
         | Message::Fitness(_)
         | Message::Digest(_)
+        | Message::Revoked(_)
         | Message::Reset(_) => return violation("it sent a message that a leaf may not send"),
     }
     Ok(())
