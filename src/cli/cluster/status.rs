@@ -165,13 +165,22 @@ fn overview(members: &[Member], all: bool) -> String {
     });
     let max_rows = if all { usize::MAX } else { MAX_MEMBERS };
     let hidden = sorted.split_off(max_rows.min(members.len()));
+    let mut alive = members.iter().filter(|member| member.alive);
+    let is_cut_off = alive.all(|member| member.leaf && member.route == Route::Local);
     let columns: &[Column<Member>] = &[
         ("NAME", |member| member.name.clone()),
         ("KIND", kind),
         ("STATE", |member| {
             problem(member).unwrap_or_else(|| "ok".to_owned())
         }),
-        ("DATA", sync_progress),
+        (
+            "DATA",
+            if is_cut_off {
+                offline_progress
+            } else {
+                sync_progress
+            },
+        ),
         ("ROUTE", route),
         ("VERSION", |member| member.version.clone()),
     ];
@@ -185,6 +194,14 @@ fn overview(members: &[Member], all: bool) -> String {
         table(sorted, columns),
         hidden.len()
     )
+}
+
+/// Like [`sync_progress`], on a leaf without a link. It cannot know whether it is in sync.
+fn offline_progress(member: &Member) -> String {
+    if member.route == Route::Local {
+        return "not connected".to_owned();
+    }
+    sync_progress(member)
 }
 
 /// Compares the data of a member with that of the responding node.

@@ -40,6 +40,7 @@ use crate::{
     context::NodeContext,
     features::{self, RunningFeatures, add_hooks},
     leaf::hub_server,
+    leaf::unsent::UnsentWrites,
     membership::{
         advertiser::Advertiser,
         id_handover::IdHandover,
@@ -261,6 +262,7 @@ impl NodeCore {
             started: Instant::now(),
             metrics: metrics.clone(),
             seeds: SeedCheck::start(&node),
+            unsent: UnsentWrites::start(&node),
             catching_up: catch_up.start(),
         });
         hub_server::start(&node, cluster.clone());

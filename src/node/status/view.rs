@@ -10,6 +10,7 @@ use grapevine_cluster::{
     ClusterControl, ClusterView, ForgetError, Health, LeaveError, MemberListError, MemberStatus,
     MemberView, NodeStatus, RefusedStatus, Route, TransferStatus,
     driver::{Driver, PeerReport},
+    lost_writes_warning,
 };
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{FeatureSet, LeafId};
@@ -23,7 +24,7 @@ use super::{
 use crate::{
     access::secret_file::hub_key_warning,
     context::{KnownMembers, NodeContext, read_member_list},
-    leaf::hub_requests::fetch_hub_view,
+    leaf::{hub_requests::fetch_hub_view, unsent::UnsentWrites},
     membership::{reachability::Reachability, takeover::Takeover},
     startup::{
         catching_up::{CatchUpStatus, has_downloaded},
@@ -44,6 +45,8 @@ pub(crate) struct NodeView {
     pub(crate) catching_up: CatchUpStatus,
     pub(crate) takeover: Arc<Takeover>,
     pub(crate) reachability: Arc<Reachability>,
+    /// `None` on a hub.
+    pub(crate) unsent: Option<Arc<UnsentWrites>>,
 }
 
 #[async_trait::async_trait]
@@ -76,6 +79,15 @@ impl MemberView for NodeView {
             .find(|member| member.route == Route::Local)
         {
             ourselves.transfer.lacks_copy = self.node.driver.lacks_copy().await;
+        }
+        if let Some(unsent) = &self.unsent
+            && self.node.driver.peers.is_alone()
+        {
+            // The last report of a hub may be old, or from before the start of this leaf.
+            let unsent = unsent.count();
+            for hub in members.iter_mut().filter(|member| !member.leaf) {
+                hub.lag = hub.lag.into_iter().chain(unsent).min();
+            }
         }
         members
     }
@@ -187,6 +199,12 @@ impl ClusterControl for NodeView {
     fn membership_warnings(&self) -> Vec<String> {
         let mut warnings = self.node.known().copy_warnings.clone();
         warnings.extend(self.node.eviction_status.borrow().warnings());
+        warnings.extend(self.revocation().map(str::to_owned));
+        let known = self.node.known();
+        warnings.extend(lost_writes_warning(
+            &self.node.store,
+            known.member_list.values(),
+        ));
         warnings.extend(self.node.driver.hub_warning());
         warnings.extend(self.node.driver.clock.warning());
         warnings.extend(self.reachability.warning());

@@ -135,6 +135,8 @@ function Row({ member, dataLabel, forget, lockOut }) {
     Boolean,
   );
   const backlog = behind_ms ? t.cluster.behind(formatDuration(behind_ms)) : t.cluster.syncing;
+  // A leaf always agrees with itself, also with unsent writes. Only the row of its hub says whether it is in sync.
+  const data = agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? backlog : "–";
   const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
   const way = route !== "local" && route !== "unreachable" && ways[route];
   const left = !agrees && !!remaining_ms && t.cluster.left(formatDuration(remaining_ms));
@@ -155,7 +157,7 @@ function Row({ member, dataLabel, forget, lockOut }) {
       ${way && html`<span class="muted">${way}</span>`}
     </td>
     <td data-label=${dataLabel}>
-      ${agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? backlog : "–"}
+      ${isHere && member.leaf ? "–" : data}
       ${left && html`<br /><span class="muted">${left}</span>`}
     </td>
     <td class="number" data-label=${t.cluster.lag}>${lag === null ? "–" : formatNumber(lag)}</td>
