@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.nodes import ENVIRONMENT, Node, Redis, eventually, retry
+from support.shops import converge, count, invite, keys, member, own_token, restore, tombstones
 
 SCOPE = ["--read", "catalog/", "--write", "shops/{name}/"]
 
@@ -26,14 +27,6 @@ def hub(start_node, secret):
     hub.call("PUT", "/v1/maps/catalog/tea", {"cents": 250})
     hub.call("PUT", "/v1/kv/salaries/ann", "secret")
     return hub
-
-
-def invite(hub, *flags):
-    return hub.run("cluster", "invite", "--leaf", *flags).split()[0]
-
-
-def own_token(shop):
-    return (shop.data / "setup/token").read_text().strip()
 
 
 @pytest.fixture
@@ -50,38 +43,9 @@ def open_shop(hub, start_node):
     return start
 
 
-def keys(node, collection="kv"):
-    return [item["key"] for item in node.call("GET", f"/v1/{collection}").json()["items"]]
-
-
-def converge(*nodes):
-    for node in nodes:
-        retry(
-            "convergence", lambda node=node: node.call("GET", "/v1/cluster/convergence?wait=5s"), 60
-        )
-
-
-def tombstones(node):
-    collection = node.status()["collection"]
-    return collection["garbage"] + collection["remembered"]
-
-
-def count(node, counter):
-    return node.call("GET", f"/v1/counters/{counter}").json()["value"]
-
-
 def write_all(node, writes):
     for first in range(0, len(writes), 250):
         node.call("POST", "/v1/batch", {"writes": writes[first : first + 250]})
-
-
-def restore(hub, backup):
-    hub.stop()
-    shutil.rmtree(hub.data)
-    secret = hub.settings["cluster_secret_file"]
-    command = [hub.program, "restore", backup, "--data", hub.data, "--secret-file", secret]
-    subprocess.run(command, check=True, env=ENVIRONMENT)
-    hub.start(env=ENVIRONMENT)
 
 
 def stored_entities(node):
@@ -106,10 +70,6 @@ def length(node, path):
 
 def metric(node, name):
     return int(re.search(rf"(?m)^{name}\S* (\d+)", node.call("GET", "/metrics").body.decode())[1])
-
-
-def member(node, name):
-    return next(member for member in node.status()["members"] if member["name"] == name)
 
 
 def post_news(hub, messages, size):
@@ -277,9 +237,10 @@ def test_a_disk_image_gives_each_shop_a_prefix_that_nobody_has_had(hub, open_sho
 
 def test_a_name_keeps_its_write_prefixes(hub, open_shop, start_node):
     shop = open_shop("oslo")
-    hub.run("cluster", "forget", "oslo", "--revoke", "--yes")
+    hub.stop()
     shop.call("PUT", "/v1/kv/shops/oslo/unsent", "1")
     shop.stop()
+    hub.start(env=ENVIRONMENT).run("cluster", "forget", "oslo", "--revoke", "--yes")
     assert "write prefixes" in hub.run(
         "cluster", "invite", "--leaf", "oslo", "--write", "x/", code=1
     )

@@ -11,27 +11,10 @@ from datetime import datetime
 import pytest
 
 from support.nodes import ENVIRONMENT, converge, eventually, retry
-from support.tools import require, run
+from support.shops import restart_with_clock
 
 MIB = 1024 * 1024
 DISK_MIB = 64
-
-
-def restart_with_clock(node, offset_s):
-    """Restarts a node with a wrong time of day. Returns a function that sets another offset."""
-    library = run(require("faketime", "faketime"), "-m", "-f", "+0", "printenv", "LD_PRELOAD")
-    file = node.log.with_suffix(".clock")
-
-    def move(offset_s):
-        file.with_suffix(".new").write_text(f"{offset_s:+}")
-        file.with_suffix(".new").replace(file)
-
-    move(offset_s)
-    node.kill()
-    faketime = {"FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    faketime |= {"LD_PRELOAD": library.stdout.strip(), "FAKETIME_TIMESTAMP_FILE": file}
-    node.start(env=ENVIRONMENT | faketime)
-    return move
 
 
 def sell(shop, key):
