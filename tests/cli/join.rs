@@ -270,15 +270,18 @@ async fn copies_of_a_disk_image_wait_for_their_hub_and_get_their_own_names() {
 #[tokio::test]
 #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 async fn a_leaf_keeps_its_writes_with_a_new_invitation_and_its_key_with_a_bad_one() {
-    let hub = Machine::first_hub().await;
+    let mut hub = Machine::first_hub().await;
     let first = hub.stdout("cluster invite --leaf shop7");
     let mut shop = Machine::new();
     shop.join(&first).await;
     shop.retry("kv put state open").await;
     hub.retry("kv get state").await;
     shop.assert_fails("init", "already a leaf");
+    hub.kill();
+    shop.stdout("kv put later yes");
     shop.kill();
-    hub.stdout("cluster forget shop7 --revoke");
+    hub.serve("").await;
+    hub.retry("cluster forget shop7 --revoke").await;
 
     let second = hub.stdout("cluster invite --leaf shop7");
     let foreign = Invitation {
@@ -291,7 +294,7 @@ async fn a_leaf_keeps_its_writes_with_a_new_invitation_and_its_key_with_a_bad_on
     shop.join(&foreign.reveal()).await;
     assert!(shop.log().contains("another cluster"), "{}", shop.log());
     assert_eq!(read(&shop), before);
-    shop.retry("kv put later yes").await;
+    assert_eq!(shop.retry("kv get later").await, "yes");
 
     shop.join(&second).await;
     assert_eq!(hub.retry("kv get later").await, "yes");

@@ -116,24 +116,28 @@ def test_a_hub_takes_the_export_of_a_forgotten_clinic(hub, open_clinic, tmp_path
         assert node.status()["alarms"]["divergences"] == 0
 
 
-def test_an_imported_edit_meets_a_deletion_that_only_one_hub_has_collected(
-    hub, open_clinic, start_node, secret, tmp_path
+def test_an_imported_edit_meets_a_deletion_that_only_the_hub_has_collected(
+    hub, open_clinic, start_node, tmp_path
 ):
     file = tmp_path / "export"
-    clinic = open_clinic([])
+    clinic = open_clinic()
     hub.stop()
     clinic.call("PUT", "/v1/kv/goma/state", "open")
     export_and_stop(clinic, hub, file)
     hub.run("cluster", "forget", "goma", "--yes")
-    second = start_node("second", cluster_secret_file=secret, seed=hub.peer)
-    second.token = hub.token
-    hub.call("PUT", "/v1/kv/goma/state", "closed", {"Grapevine-Write-Concern": "all"})
-    hub.call("DELETE", "/v1/kv/goma/state", None, {"Grapevine-Write-Concern": "all"})
+    # A leaf with a scope remembers deletions by its own setting.
+    reader = start_node("reader", join=invite(hub, "reader", "--read", "goma/"))
+    reader.token = hub.token
+    hub.call("PUT", "/v1/kv/goma/state", "closed")
+    converge(hub, reader)
+    hub.call("DELETE", "/v1/kv/goma/state")
     eventually(lambda: tombstones(hub), 0, 90)
+    converge(hub, reader)
+    assert reader.status()["collection"]["remembered"] > 0
     import_bundle(hub, file)
-    converge(hub, second)
-    assert value(hub, "goma/state") == value(second, "goma/state")
-    assert [node.status()["alarms"]["divergences"] for node in (hub, second)] == [0, 0]
+    converge(hub, reader)
+    assert [value(node, "goma/state") for node in (hub, reader)] == ["open", "open"]
+    assert [node.status()["alarms"]["divergences"] for node in (hub, reader)] == [0, 0]
 
 
 @with_and_without_a_scope
