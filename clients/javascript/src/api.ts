@@ -579,6 +579,11 @@ export interface BundleImported {
    */
   omitted?: string[];
   /**
+   * True if the bundle is from a leaf that was evicted, replaced or locked out. The hub has
+   * taken only that leaf's own writes, and the leaf is still no member.
+   */
+  own_writes_only: boolean;
+  /**
    * The number of partitions in the bundle.
    */
   partitions: number;
