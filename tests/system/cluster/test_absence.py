@@ -7,8 +7,8 @@ from datetime import datetime
 
 import pytest
 
-from support.clocks import restart_with_clock
 from support.nodes import ENVIRONMENT, Refused, eventually, retry
+from support.shops import invite, own_token, restart_with_clock
 
 DAY_S = 86_400
 IMPATIENT = {"max_offline_s": 10, "remember_deletions_s": 1}
@@ -28,9 +28,8 @@ def start_hub(start_node, secret):
 @pytest.fixture
 def start_leaf(start_node):
     def start(hub, name, *scope, **settings):
-        invitation = hub.run("cluster", "invite", "--leaf", name, *scope).split()[0]
-        leaf = start_node(name, join=invitation, **settings)
-        leaf.token = (leaf.data / "setup/token").read_text().strip()
+        leaf = start_node(name, join=invite(hub, name, *scope), **settings)
+        leaf.token = own_token(leaf)
         return leaf
 
     return start

@@ -10,8 +10,8 @@ from datetime import datetime
 
 import pytest
 
-from support.clocks import restart_with_clock
 from support.nodes import ENVIRONMENT, converge, eventually, retry
+from support.shops import restart_with_clock
 
 MIB = 1024 * 1024
 DISK_MIB = 64
