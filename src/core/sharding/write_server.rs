@@ -17,7 +17,6 @@ use std::{
 use derive_more::Constructor;
 use grapevine_access::{Account, CommandTimer};
 use grapevine_cluster::calls::{Call, Endpoint, Handler};
-use grapevine_crdt::raw::Rank;
 use grapevine_data::{
     Caller, Command, CommitContext, DataView, EditSource, EncodedReply, EncodedWrite, Features,
     Full, OtherPartitions, Reader, Reply, ServiceError, Write, WriteList, WriteReceipt,
@@ -304,8 +303,8 @@ impl WriteServer {
                     require_active(&self.local.store, caller)?;
                 }
                 // The horizon of the coordinator may be older.
-                let forgotten = Rank::at(self.local.checkpoints.horizon()?.time);
-                command.forgotten = command.forgotten.max(forgotten);
+                let horizon = self.local.checkpoints.horizon()?;
+                command.note_horizon(&horizon);
             }
         }
         Ok(writes)

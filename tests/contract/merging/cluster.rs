@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
-use grapevine_model::{EditOutcome, EntityVersion, RejoinCause, map::MapConflicts};
+use grapevine_crdt::raw::{Timestamp, VersionVector};
+use grapevine_model::{EditOutcome, EntityVersion, Frontier, RejoinCause, map::MapConflicts};
 use grapevine_service::{Command, EditSource, OfflineCommand, Reply, Write};
 use grapevine_test_support::edits;
 use serde_json::{Value, json};
@@ -446,7 +446,8 @@ impl Cluster {
                 edit,
                 source: EditSource::Client(json),
                 requested_time: time,
-                forgotten: Rank::default(),
+                first_sent: time,
+                forgotten: Frontier::default(),
                 until: Timestamp::MAX,
                 own: Arc::clone(&own[member]),
                 prepared: None,

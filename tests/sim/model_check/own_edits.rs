@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_contacts::read_contact;
-use grapevine_crdt::raw::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Frontier, MAX_CONFLICT_AGE_MS, MergeContext, OfflineEdit,
     map::MapEdit,
@@ -42,7 +42,7 @@ impl Replicas {
             dot,
             time: Timestamp::from_unix_ms(NOW_MS + self.writes),
             own: &BTreeSet::new(),
-            forgotten: Rank::default(),
+            forgotten: &Frontier::default(),
             edit_time: edit.adjusted_time(-delay_ms, NOW_MS),
             region: None,
             protected: None,

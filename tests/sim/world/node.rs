@@ -293,10 +293,10 @@ impl Node {
                     let vector = write_batch.state().partition(id.partition()).vector.clone();
                     let seen = WriterContext::covering(incoming.read.seen.clone());
                     let mut decided = None;
-                    let forgotten = self.checkpointed.known_horizon().time;
+                    let forgotten = self.checkpointed.known_horizon().forgotten(id.partition());
                     let written = write_batch
                         .write(&id, self.incarnation, wall_ms, |edit| {
-                            let met = incoming.apply(&edit, vector, forgotten, fault);
+                            let met = incoming.apply(&edit, vector, &forgotten, fault);
                             let cells = met.cells.clone();
                             decided = Some(met);
                             Ok::<_, Infallible>(cells)

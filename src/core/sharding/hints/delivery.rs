@@ -191,7 +191,8 @@ impl Handoff {
             .read_edit(&source)
             .map_err(|_| Delivery::Refused(UNREADABLE.to_owned()))?;
         let time = Timestamp::from_unix_ms(id.unix_ms());
-        let write = window.write(edit, source, time, Arc::default());
+        // A hint does not record its attempts, so its age counts from its own time.
+        let write = window.write(edit, source, time, time, Arc::default());
         write.ok_or_else(|| Delivery::Refused(TOO_OLD.to_owned()))
     }
 

@@ -216,7 +216,15 @@ impl WriteBatch<'_> {
     ) -> bool {
         let mut changed = false;
         if entity.merge_fence(fence) {
+            let mut outranked = Vec::new();
             for cell in cells {
+                if entity.is_outranked(cell) {
+                    outranked.push(cell);
+                } else {
+                    changed |= self.merge_cell(entity, cell);
+                }
+            }
+            for cell in outranked {
                 changed |= self.merge_cell(entity, cell);
             }
         }

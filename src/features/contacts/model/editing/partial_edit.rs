@@ -140,7 +140,7 @@ mod tests {
         let offline = OfflineWrite {
             entity: &entity,
             seen: &EntityVersion::from_entity(&read).seen(&entity),
-            frontier: Rank::default(),
+            observed: Rank::default(),
             edit_time: Timestamp::from_unix_ms(at_ms),
             latest: Timestamp::from_unix_ms(9_000),
             mark: 7,

@@ -297,7 +297,7 @@ impl ContactPatch {
                 .map(|cell| cell.rank);
             let offline = OfflineWrite {
                 seen: &seen,
-                frontier: own_ranks.fold(offline.frontier, Ord::max),
+                observed: own_ranks.fold(offline.observed, Ord::max),
                 ..*offline
             };
             let is_read = |cell: &Cell| seen.covers(cell.dot) || own.contains(&cell.dot);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, FieldKey, LARGE_ENTITY_FIELDS, LazyOrMap, OrMapView, Rank, VersionVector,
+    CausalContext, FieldKey, LARGE_ENTITY_FIELDS, LazyOrMap, OrMapView, VersionVector,
 };
 use uuid::Uuid;
 
@@ -86,7 +86,7 @@ fn apply(
         dot,
         time,
         own: &BTreeSet::new(),
-        forgotten: Rank::default(),
+        forgotten: &Frontier::default(),
         edit_time: time,
         region: None,
         protected: None,

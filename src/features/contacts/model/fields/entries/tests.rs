@@ -86,7 +86,7 @@ fn decide(
     let offline = OfflineWrite {
         entity,
         seen: &EntityVersion::from_entity(old).seen(entity),
-        frontier: Rank::default(),
+        observed: Rank::default(),
         edit_time: stamp.time,
         latest: at(u8::MAX).time,
         mark: 7,
