@@ -1400,6 +1400,11 @@ export interface EditBody {
     [k: string]: unknown;
   };
   /**
+   * The time of the first request that has carried the edit, by the client's clock. Store it
+   * before that request leaves. The default is `at`.
+   */
+  first_sent?: unknown;
+  /**
    * The id of an earlier edit of the item, which the node must have.
    */
   follows?: string | null;

@@ -33,6 +33,7 @@ class Edit(Write, total=False):
 
     id: str
     at: int | str
+    first_sent: int | str
     version: str | None
     group: str
     creates: list[list[str]]
@@ -46,6 +47,9 @@ def edit_group(writes: Iterable[Edit]) -> list[Edit]:
 
     Each edit gets a new id and the current time. Save the edits, for example as JSON, until `merge`
     has returned: the same edits take effect once, but a second call makes new ones.
+
+    If edits can wait for weeks, set their `first_sent` to the current time and save them just
+    before the first `merge`. A node then accepts them at any age.
     """
     group = str(uuid4())
     return [{"id": str(uuid4()), "at": now_ms(), "group": group, **write} for write in writes]
