@@ -59,18 +59,18 @@ proptest! {
     fn an_edit_wins_over_all_that_its_writer_had_seen_and_loses_nothing_else(
         writes in writes(),
         seen in prop::array::uniform4(0_u64..5),
-        frontier_ms in 0_u64..LATEST_MS,
+        observed_ms in 0_u64..LATEST_MS,
         edit_ms in 0_u64..2 * LATEST_MS,
         mark in any::<u16>(),
     ) {
         let entity = entity(&writes);
         let seen = first(seen);
         let latest = Timestamp::from_unix_ms(LATEST_MS + 1);
-        let frontier = Rank::at(Timestamp::from_unix_ms(frontier_ms));
+        let observed = Rank::at(Timestamp::from_unix_ms(observed_ms));
         let edit = OfflineWrite {
             entity: &entity,
             seen: &seen,
-            frontier,
+            observed,
             edit_time: Timestamp::from_unix_ms(edit_ms),
             latest,
             mark,
@@ -84,7 +84,7 @@ proptest! {
         };
         prop_assert_eq!(cell.check(), Ok(()));
         prop_assert!(cell.cell.rank <= Rank::at(latest));
-        prop_assert!(cell.cell.rank > frontier || frontier == Rank::default());
+        prop_assert!(cell.cell.rank > observed || observed == Rank::default());
         let rank_ms = cell.cell.rank.time().unix_ms();
         prop_assert!(rank_ms + 1 >= edit_ms.min(LATEST_MS + 1), "the rank is not earlier than the edit");
         if let Some(winner) = beaten_by {
@@ -126,7 +126,7 @@ proptest! {
         let edit = |entity, edit_ms| OfflineWrite {
             entity,
             seen: &seen,
-            frontier: Rank::default(),
+            observed: Rank::default(),
             edit_time: Timestamp::from_unix_ms(edit_ms),
             latest: Timestamp::from_unix_ms(LATEST_MS + 1_000),
             mark,
@@ -159,7 +159,7 @@ fn an_offline_removal_keeps_what_its_writer_had_not_seen() {
         let edit = OfflineWrite {
             entity: &entity,
             seen,
-            frontier: Rank::default(),
+            observed: Rank::default(),
             edit_time: Timestamp::ZERO,
             latest: Timestamp::MAX,
             mark: 0,

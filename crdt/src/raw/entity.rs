@@ -16,8 +16,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::raw::{
-    CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, ReplicaId,
-    Value, VersionVector,
+    CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, MergeRule,
+    ReplicaId, Value, VersionVector,
     shared_fields::{Iter, SharedFields},
 };
 
@@ -56,7 +56,8 @@ impl Entity {
     /// Law: the same cells give the same result in any order and grouping, and with any repetition.
     /// This also holds for clearings, because the dots that a clearing covers are closed: if it
     /// covers a cell, it covers everything that this cell had seen. If it covers another clearing,
-    /// it covers everything that the other one covers.
+    /// it covers everything that the other one covers. The exception is a cell that
+    /// [loses](Self::is_outranked) to one that a clearing of its own write deletes.
     pub fn merge_cell(&mut self, FieldCell { field: key, cell }: FieldCell) -> bool {
         if self.is_cleared(&key, cell.dot) {
             return false;
@@ -82,11 +83,29 @@ impl Entity {
     ) -> bool {
         let mut changed = false;
         if self.merge_fence(fence) {
+            let mut outranked = Vec::new();
             for cell in cells {
+                if self.is_outranked(&cell) {
+                    outranked.push(cell);
+                } else {
+                    changed |= self.merge_cell(cell);
+                }
+            }
+            for cell in outranked {
                 changed |= self.merge_cell(cell);
             }
         }
         changed
+    }
+
+    /// Returns true if a register would drop this cell, because it has a later one. Such a cell must
+    /// merge after the cells that come with it: a clearing among them may delete the later one.
+    #[must_use]
+    pub fn is_outranked(&self, FieldCell { field, cell }: &FieldCell) -> bool {
+        field.rule() == MergeRule::Latest
+            && self
+                .cells_of(field)
+                .any(|stored| stored.register_order() > cell.register_order())
     }
 
     /// Prepares the entity for cells that were written under `fence`. A greater fence than that of

@@ -2,11 +2,11 @@
 //! a causal context that names what the client had seen. The replica that receives the edit creates
 //! the dot.
 //!
-//! Law: the edit merges as if a replica had written it at that time. Its rank is above the GC
-//! frontier and above every cell of its field that the writer had seen, but not above the latest
-//! time allowed. The edit does not claim to have seen a cell that the writer had not seen. So an
-//! attribute shows one of the two and keeps the other as a conflict. A register keeps no conflicts,
-//! so an edit of a register that would lose is not written.
+//! Law: the edit merges as if a replica had written it at that time. Its rank is above every cell of
+//! its field that the writer had seen, but not above the latest time allowed. The edit does not
+//! claim to have seen a cell that the writer had not seen. So an attribute shows one of the two and
+//! keeps the other as a conflict. A register keeps no conflicts, so an edit of a register that
+//! would lose is not written.
 //!
 //! The edit's *mark*, a hash of its name, is in the counter bits of its rank where there is room.
 //! With the mark, a replica recognizes an edit that arrives twice, although two clocks never agree
@@ -31,7 +31,7 @@ const SAME_EDIT_WITHIN_MS: u64 = 5 * 60 * 1_000;
 /// let edit = OfflineWrite {
 ///     entity: &Entity::default(),
 ///     seen: &CausalContext::default(),
-///     frontier: Rank::default(),
+///     observed: Rank::default(),
 ///     edit_time: Timestamp::from_unix_ms(1_000),
 ///     latest: Timestamp::from_unix_ms(2_000),
 ///     mark: 7,
@@ -48,8 +48,8 @@ pub struct OfflineWrite<'a> {
     pub entity: &'a Entity,
     /// The writes to the entity that the writer had seen.
     pub seen: &'a CausalContext,
-    /// The greatest rank that may have been garbage-collected from the entity.
-    pub frontier: Rank,
+    /// The greatest rank that the writer had seen in cells that `seen` does not cover.
+    pub observed: Rank,
     /// The time of the edit, by the clock of this replica.
     pub edit_time: Timestamp,
     /// The upper limit of every rank: the time of the write that stores the edit.
@@ -81,7 +81,7 @@ impl<'a> OfflineWrite<'a> {
         let greatest = stored
             .filter(|cell| self.seen.covers(cell.dot))
             .map(|cell| cell.rank)
-            .fold(self.frontier, Rank::max);
+            .fold(self.observed, Rank::max);
         let least = greatest
             .get()
             .saturating_add(u64::from(greatest > Rank::default()));

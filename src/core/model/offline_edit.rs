@@ -15,9 +15,13 @@
 //!
 //! The mark of the edit is also in the times of the cells that it writes. So a node recognizes the
 //! edit in a cell that another node wrote for it.
+//!
+//! An edit keeps its time, however late it arrives. If that time is before the horizon, the edit
+//! can meet deletions that only some nodes still have: see `late_edits`.
 
 mod duplicates;
 mod edit_marker;
+mod late_edits;
 mod lww_map;
 mod observed_remove;
 mod retries;
@@ -99,6 +103,8 @@ pub struct OfflineEdit {
     pub target: EntityId,
     /// The time of the edit by the client's clock (milliseconds since 1970-01-01T00:00:00Z).
     pub at_ms: i64,
+    /// The time of the first request that has carried the edit, by the same clock.
+    pub first_sent_ms: Option<i64>,
     /// The version of the entity that the client had read. Empty if it had read nothing of it.
     pub version: EntityVersion,
     /// False if the client may have invented the version. The edit then cancels only the writes
@@ -142,8 +148,8 @@ pub enum EditOutcome {
     Lost(WinningEdit),
     /// Nothing is written: the entity no longer exists.
     Gone,
-    /// Nothing is written: the edit is so old that no node could recognize it if it was applied
-    /// before.
+    /// Nothing is written: the edit was first sent so long ago that no node could recognize it if
+    /// it was applied then.
     TooOld,
     /// Nothing is written: the edit is not possible.
     Rejected(String),
@@ -186,8 +192,10 @@ pub struct MergeContext<'a> {
     pub time: Timestamp,
     /// The writes to the entity that earlier edits of the same client made.
     pub own: &'a BTreeSet<Dot>,
-    /// An upper limit of the ranks that may have been garbage-collected from the entity.
-    pub forgotten: Rank,
+    /// The writes that any node may have garbage-collected: see [`Horizon::forgotten`].
+    ///
+    /// [`Horizon::forgotten`]: crate::Horizon::forgotten
+    pub forgotten: &'a Frontier,
     /// The time of the edit by the clock of this replica: see [`OfflineEdit::adjusted_time`].
     pub edit_time: Timestamp,
     /// The setting `default_region` of the node that received the edit, such as `FR`.
@@ -210,6 +218,7 @@ impl OfflineEdit {
             id,
             target,
             at_ms,
+            first_sent_ms: None,
             version: EntityVersion::default(),
             is_version_trusted: true,
             not_after_ms: None,
@@ -229,6 +238,17 @@ impl OfflineEdit {
         let limit_ms = self.not_after_ms.filter(|ms| plausible.contains(ms));
         let at_ms = u64::try_from(limit_ms.unwrap_or(at_ms)).unwrap_or(0);
         Timestamp::from_unix_ms(at_ms.min(now_ms))
+    }
+
+    /// Like [`Self::adjusted_time`], for the first request that has carried the edit. No node can
+    /// have applied the edit earlier, so its age counts from this time.
+    #[must_use]
+    pub fn first_sent_time(&self, ahead_ms: i64, now_ms: u64) -> Timestamp {
+        let Some(sent_ms) = self.first_sent_ms else {
+            return self.adjusted_time(ahead_ms, now_ms);
+        };
+        let sent_ms = u64::try_from(sent_ms.saturating_sub(ahead_ms)).unwrap_or(0);
+        Timestamp::from_unix_ms(sent_ms.min(now_ms))
     }
 
     /// Returns the idempotency key and the amount of a count. A count leaves no marker in its
@@ -287,7 +307,7 @@ impl OfflineEdit {
         let offline = OfflineWrite {
             entity: context.entity,
             seen,
-            frontier: context.forgotten,
+            observed: Rank::default(),
             edit_time: context.edit_time,
             latest: context.time,
             mark: self.mark(),

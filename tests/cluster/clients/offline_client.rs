@@ -467,8 +467,12 @@ async fn an_invalid_offline_edit_is_rejected_alone_and_the_others_are_applied() 
     // Nodes remember for 30 days which edits they have received.
     let in_time = [client.put("in-time", 29 * 24 * HOUR_MS, "1")];
     assert_eq!(client.merge(ann, &in_time).await[0]["status"], "applied");
-    let late = [client.put("late", 31 * 24 * HOUR_MS, "1")];
+    let mut late = [client.put("late", 400 * 24 * HOUR_MS, "1")];
     assert_eq!(client.merge(ann, &late).await[0]["status"], "too_old");
+    for (days, status) in [(31, "too_old"), (29, "applied"), (-1, "already_there")] {
+        late[0]["first_sent"] = json!(client.now() - days * 24 * HOUR_MS);
+        assert_eq!(client.merge(ann, &late).await[0]["status"], status);
+    }
     assert_eq!(
         send(ann.request("GET", "/v1/kv/bad"))
             .await

@@ -1,15 +1,16 @@
 //! Offline clients: they fetch changes from any node, edit with timestamps of their own, and send
-//! their edits to any node, again and again until they get a response.
+//! their edits to any node, again and again until they get a response. Some stay away for longer
+//! than deletions are remembered.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMapView, Rank, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMapView, Timestamp, VersionVector};
 use grapevine_model::{
-    Collection, Direction, EditOutcome, EntityId, EntityVersion, KeyRanges, MergeContext, Moment,
-    OfflineEdit, Origin, Position, Since,
+    Collection, Direction, EditOutcome, EntityId, EntityVersion, Frontier, KeyRanges, MergeContext,
+    Moment, OfflineEdit, Origin, Position, Since,
 };
 use grapevine_positions::{CheckpointReader, PositionError, Positions, read_since};
 use grapevine_store::DeltaBudget;
@@ -35,6 +36,9 @@ const PERIOD_MS: u64 = 300;
 const MAX_SKEW_MS: i64 = 3_600_000;
 /// How long a client waits for a response.
 const PATIENCE_MS: u64 = 400;
+/// Some edits are older by one of these numbers of days, which no run could wait for.
+const AGES_DAYS: [i64; 3] = [45, 100, 400];
+const DAY_MS: i64 = 86_400_000;
 /// The largest number of pages in one fetch.
 const MAX_PAGES: usize = 10_000;
 /// The longest time for which a node may refuse a fetch, once all faults are over.
@@ -44,6 +48,8 @@ const MAX_REFUSAL_MS: u64 = 10_000;
 pub(crate) struct OfflineClient {
     /// The offset of its clock.
     skew_ms: i64,
+    /// The time until which it reaches no node, unless all faults end before.
+    away_until_ms: u64,
     /// The position from which the client fetches the next changes.
     since: Option<Since>,
     /// The time at which each position was given.
@@ -106,8 +112,8 @@ pub(crate) struct DecidedEdit {
     pub(crate) incoming: IncomingEdit,
     pub(crate) entity: Entity,
     pub(crate) vector: VersionVector,
-    /// Parts of the entity up to this rank may have been collected.
-    pub(crate) forgotten: Rank,
+    /// The time of the node's horizon.
+    pub(crate) horizon: Timestamp,
     pub(crate) dot: Dot,
     pub(crate) time: Timestamp,
     pub(crate) cells: Vec<FieldCell>,
@@ -119,10 +125,9 @@ impl IncomingEdit {
         self,
         edit: &grapevine_store::Edit<'_>,
         vector: VersionVector,
-        forgotten: Timestamp,
+        forgotten: &Frontier,
         fault: Option<Fault>,
     ) -> DecidedEdit {
-        let forgotten = Rank::at(forgotten);
         let edit_time = if fault == Some(Fault::RanksByArrival) {
             edit.time
         } else {
@@ -144,7 +149,7 @@ impl IncomingEdit {
             incoming: self,
             entity: edit.entity.clone(),
             vector,
-            forgotten,
+            horizon: forgotten.rank.time(),
             dot: edit.dot,
             time: edit.time,
             cells: cells.into_cells(),
@@ -169,9 +174,16 @@ impl World {
     pub(crate) fn offline_client(&mut self, client: usize) {
         let number = self.rng.random_range(0..self.nodes.len());
         if self.chaos {
-            match self.rng.random_range(0..6) {
-                0 => self.fetch(client, number),
-                1 | 2 => self.upload(client, number),
+            let is_away = self.now_ms < self.offline_clients[client].away_until_ms;
+            match self.rng.random_range(0..37) {
+                0..=18 if is_away => {}
+                0..6 => self.fetch(client, number),
+                6..18 => self.upload(client, number),
+                18 => {
+                    let ttl_ms = RETENTION.position_ttl_ms;
+                    let away_ms = self.rng.random_range(ttl_ms..3 * ttl_ms);
+                    self.offline_clients[client].away_until_ms = self.now_ms + away_ms;
+                }
                 _ => self.edit_offline(client),
             }
         } else {
@@ -196,9 +208,10 @@ impl World {
         let collection = target.collection();
         // ASCII, and each value only once.
         let text = format!("{:08x}", self.rng.random::<u32>());
+        let age_days = AGES_DAYS.get(self.rng.random_range(0..4 * AGES_DAYS.len()));
         let mut edit = json!({
             "id": id.to_string(),
-            "at": self.offline_client_ms(client),
+            "at": self.offline_client_ms(client) - age_days.unwrap_or(&0) * DAY_MS,
             "collection": collection.name(),
             "key": target.display_key(),
         });
@@ -271,22 +284,24 @@ impl World {
         // The request takes some time.
         let late_ms = self.rng.random_range(0..=self.settings.max_delay_ms);
         let node_ms = self.wall_ms(number);
-        let ahead_ms = self.offline_client_ms(client)
-            - i64::try_from(late_ms + node_ms).expect("the time fits");
+        let client_ms = self.offline_client_ms(client);
+        let ahead_ms = client_ms - i64::try_from(late_ms + node_ms).expect("the time fits");
         if !self.nodes[number].up {
             return;
         }
         let mut decided = Vec::new();
-        let made_before_ms = node_ms.saturating_sub(RETENTION.position_ttl_ms);
+        let sent_before_ms = node_ms.saturating_sub(RETENTION.position_ttl_ms);
         self.offline_clients[client].pending.retain_mut(|pending| {
             if pending.waits_until_ms > now_ms {
                 return true;
             }
-            let edit_time = pending.edit.adjusted_time(ahead_ms, node_ms);
-            if edit_time.unix_ms() < made_before_ms {
-                // Nodes would not recognise the edit if it came again.
+            let edit = Arc::make_mut(&mut pending.edit);
+            edit.first_sent_ms.get_or_insert(client_ms);
+            if edit.first_sent_time(ahead_ms, node_ms).unix_ms() < sent_before_ms {
+                // Nodes would not recognise the repeat, so it waits on its device.
                 return false;
             }
+            let edit_time = edit.adjusted_time(ahead_ms, node_ms);
             pending.waits_until_ms = now_ms + PATIENCE_MS;
             decided.push(IncomingEdit {
                 client,

@@ -1,10 +1,10 @@
-//! Invariant 11: an offline edit with its own timestamp is ranked above everything collected and
-//! everything that its client had seen, and otherwise by its timestamp. It is shown, or it becomes
-//! a conflict. Only a register with a later value ignores it. If the edit arrives again at a node
-//! that knows it, it changes nothing.
+//! Invariant 11: an offline edit is ranked above everything that its client had seen, and otherwise
+//! by its own timestamp, whatever was collected. It is shown, or it becomes a conflict. Only a
+//! register with a later value ignores it. If the edit arrives again at a node that knows it, it
+//! changes nothing. An edit from before the horizon brings back no key-value and no contact.
 
 use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, Rank, SINGLE_VALUE_PREFIX, Value};
-use grapevine_model::{DELETION_PREFIX, EditOutcome};
+use grapevine_model::{Collection, DELETION_PREFIX, EditOutcome, merged};
 
 use super::Observation;
 use crate::{clients::offline_client::DecidedEdit, world::World};
@@ -19,6 +19,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     let edit = &decided.incoming.edit;
     check_ranks(decided)
         .and_then(|()| check_outcome(decided))
+        .and_then(|()| check_late(decided))
         .and_then(|()| check_once(world, decided))
         .map_err(|what| format!("node {node}: {what}; {edit:?} met {decided:?}"))
 }
@@ -58,7 +59,7 @@ fn least(decided: &DecidedEdit, field: &FieldKey) -> Rank {
     stored
         .filter(|cell| was_read(decided, cell.dot))
         .map(|cell| cell.rank)
-        .fold(decided.forgotten.max(Rank::new(read)), Rank::max)
+        .fold(Rank::new(read), Rank::max)
 }
 
 /// Returns true if the client had read the write `dot`, or a copy of it. After a lost response, two
@@ -106,10 +107,7 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
     if applied == changes_nothing && !only_cancels {
         return Err("the outcome does not match the cells".to_owned());
     }
-    let mut after = decided.entity.clone();
-    for cell in &decided.cells {
-        after.merge_cell(cell.clone());
-    }
+    let after = merged(&decided.entity, &decided.cells);
     for FieldCell { field, cell } in timed(decided) {
         let mut stored = after
             .field(field)
@@ -135,6 +133,25 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
         if decided.incoming.read.seen.covers(visible.dot) || !later {
             return Err(format!("the edit does not lose to {visible:?}"));
         }
+    }
+    Ok(())
+}
+
+fn check_late(decided: &DecidedEdit) -> Result<(), String> {
+    let incoming = &decided.incoming;
+    let collection = incoming.edit.target.collection();
+    let has_lost_entity = matches!(collection, Collection::Kv | Collection::Contacts)
+        && incoming.edit_time <= decided.horizon
+        && !incoming.read.seen.is_empty()
+        && !decided.entity.is_visible();
+    // A creation does not build on what its client had read.
+    let request = FieldKey::Attribute("request".to_owned());
+    let creates = decided.cells.iter().any(|cell| cell.field == request);
+    if has_lost_entity && !creates && merged(&decided.entity, &decided.cells).is_visible() {
+        return Err("an edit from before the horizon has brought its entity back".to_owned());
+    }
+    if collection == Collection::Kv && decided.fate == EditOutcome::Gone && !has_lost_entity {
+        return Err("the edit waits without a reason".to_owned());
     }
     Ok(())
 }

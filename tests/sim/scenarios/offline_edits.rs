@@ -131,3 +131,60 @@ fn a_deletion_that_brings_a_contact_back_writes_each_field_once() {
     );
     assert_eq!(world.stored(0, &id), world.stored(1, &id));
 }
+
+/// Returns two nodes and a time before `changes`. Only node 0 has collected their tombstones.
+fn collected_on_one_node(id: &EntityId, changes: &[Change]) -> (World, u64) {
+    let mut world = world(2, None);
+    world.gather();
+    let before_ms = world.true_ms() - 60_000;
+    for change in changes {
+        world.write_durably(0, id, change.clone());
+        world.agree();
+    }
+    world.collect_at(0);
+    assert!(!world.stored(0, id).is_garbage() && world.stored(1, id).is_garbage());
+    (world, before_ms)
+}
+
+/// Sends the edits of two clients that had read nothing, in both orders. The later edit must win.
+fn check_two_late_devices(id: &EntityId, changes: &[Change], edit: fn(&str) -> Value) {
+    for order in [[0, 20], [20, 0]] {
+        let (mut world, before_ms) = collected_on_one_node(id, changes);
+        for day in order {
+            let mut edit = edit(&format!("day {day}"));
+            edit["id"] = format!("7d1c2f8e-5b1a-4c59-8a55-0d4e6a3f2b{day:02}").into();
+            world.apply_offline_edit(0, id, &edit, (&Read::default(), before_ms + day));
+        }
+        world.converge();
+        assert_eq!(world.compare(), Ok(()));
+        for number in 0..2 {
+            let entity = world.stored(number, id);
+            let mut winners = entity
+                .fields()
+                .filter_map(|(_, field)| field.winner().bytes());
+            assert!(
+                winners.any(|bytes| bytes.ends_with(b"day 20")),
+                "{entity:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn two_late_puts_keep_their_order_also_where_the_deletion_is_not_collected() {
+    let id = ids_in_one_partition(Collection::Kv, 1).remove(0);
+    let put = |text: &str| json!({ "op": "put", "text": text });
+    check_two_late_devices(&id, &[Change::Put(1), Change::Delete], put);
+}
+
+#[test]
+fn two_late_notes_keep_their_order_also_where_the_removal_of_the_field_is_not_collected() {
+    let id = ids_in_one_partition(Collection::Contacts, 1).remove(0);
+    let changes = [
+        Change::Set("name", 1),
+        Change::Set("note", 2),
+        Change::Unset("note"),
+    ];
+    let patch = |text: &str| json!({ "op": "patch", "patch": { "note": text } });
+    check_two_late_devices(&id, &changes, patch);
+}

@@ -67,6 +67,9 @@ impl Client {
     /// Merges up to 1,000 offline edits, such as those of [`edit_group`]. Returns their results in
     /// the same order. After an error, send the same edits again, to any node.
     ///
+    /// If edits can wait for weeks, set their [`first_sent`](EditOptions::first_sent) and save them
+    /// just before the first call. A node then accepts them at any age.
+    ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors

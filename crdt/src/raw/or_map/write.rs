@@ -375,9 +375,9 @@ impl<'a> OrMapWrite<'a> {
             .into_iter()
             .filter(|cell| observation.covers(cell.dot))
             .map(|cell| cell.rank);
-        let frontier = ranks.fold(edit.frontier.max(Rank::at(observation.time)), Rank::max);
+        let observed = ranks.fold(edit.observed.max(Rank::at(observation.time)), Rank::max);
         Some(OfflineWrite {
-            frontier,
+            observed,
             seen: nothing,
             ..edit
         })

@@ -39,6 +39,10 @@ pub struct EditOptions {
     pub id: String,
     /// The time of the edit by the client's clock: RFC 3339, or milliseconds since 1970.
     pub at: Value,
+    /// The time of the first request that has carried the edit, by the client's clock. Store it
+    /// before that request leaves. The default is `at`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_sent: Option<Value>,
     /// The version of the item that the client had read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -66,9 +70,10 @@ pub struct EditOptions {
 
 impl EditOptions {
     /// The names of the fields in JSON.
-    pub const NAMES: [&str; 9] = [
+    pub const NAMES: [&str; 10] = [
         "id",
         "at",
+        "first_sent",
         "version",
         "creates",
         "base",

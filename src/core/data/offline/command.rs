@@ -8,9 +8,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Dot, Rank, Timestamp, Value as CellValue};
+use grapevine_crdt::raw::{Dot, Timestamp, Value as CellValue};
 use grapevine_model::{
-    EditOutcome, EntityId, EntityVersion, MergeContext, Mutation, OfflineEdit, StoreHooks,
+    EditOutcome, EntityId, EntityVersion, Frontier, Horizon, MergeContext, Mutation, OfflineEdit,
+    StoreHooks,
     offline_edit::writes_of,
     set::{self, SetKey},
 };
@@ -36,8 +37,10 @@ pub struct OfflineCommand {
     pub source: EditSource,
     /// The time of the edit by the clock of the node that got it.
     pub requested_time: Timestamp,
-    /// Edits up to this rank are too old, because their markers may be garbage-collected.
-    pub forgotten: Rank,
+    /// The time of the first request that has carried the edit, by the same clock.
+    pub first_sent: Timestamp,
+    /// The writes of its partition that may be garbage-collected, with their edit markers.
+    pub forgotten: Frontier,
     /// The time from which nodes refuse the edit when the client sends it again.
     pub until: Timestamp,
     /// The writes of the earlier edits of this request to the same entity. The client had seen
@@ -71,7 +74,8 @@ pub(crate) struct EncodedOfflineCommand {
     pub(crate) source: EditSource,
     is_version_trusted: bool,
     requested_time: Timestamp,
-    forgotten: Rank,
+    first_sent: Timestamp,
+    forgotten: Frontier,
     until: Timestamp,
     own: BTreeSet<Dot>,
 }
@@ -82,6 +86,7 @@ impl From<OfflineCommand> for EncodedOfflineCommand {
             source: command.source,
             is_version_trusted: command.edit.is_version_trusted,
             requested_time: command.requested_time,
+            first_sent: command.first_sent,
             forgotten: command.forgotten,
             until: command.until,
             own: lock(&command.own).clone(),
@@ -97,6 +102,7 @@ impl EncodedOfflineCommand {
             edit,
             source: self.source,
             requested_time: self.requested_time,
+            first_sent: self.first_sent,
             forgotten: self.forgotten,
             until: self.until,
             own: Arc::new(Mutex::new(self.own)),
@@ -126,6 +132,14 @@ impl OfflineCommand {
         };
     }
 
+    /// Adds the writes that a node may have forgotten. They concern only an edit of their time.
+    pub fn note_horizon(&mut self, horizon: &Horizon) {
+        if self.requested_time.min(self.first_sent) <= horizon.time {
+            let partition = self.edit.target.partition();
+            self.forgotten.join(&horizon.forgotten(partition));
+        }
+    }
+
     /// Returns what must be restored if this command is undone.
     pub(crate) fn edit_dots(&self) -> EditDots {
         EditDots(Arc::clone(&self.own), lock(&self.own).clone())
@@ -133,7 +147,7 @@ impl OfflineCommand {
 
     /// Returns the reply to an edit that no node could recognize if it was applied before.
     pub(crate) fn too_old(&self) -> Option<Reply> {
-        (Rank::at(self.requested_time) <= self.forgotten)
+        (self.first_sent <= self.forgotten.rank.time())
             .then(|| without_version(EditOutcome::TooOld))
     }
 
@@ -229,7 +243,7 @@ impl OfflineCommand {
             dot: edit.dot,
             time: edit.time,
             own: &own,
-            forgotten: self.forgotten,
+            forgotten: &self.forgotten,
             edit_time: self.requested_time,
             region: context.region.as_deref(),
             protected: judge.protected_fields(),

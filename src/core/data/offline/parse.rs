@@ -55,6 +55,7 @@ pub fn read_parts(
         for member in json["patch"][list].as_array().into_iter().flatten() {
             let part = json!({
                 "id": first.id, "at": first.at_ms, "not_after": first.not_after_ms,
+                "first_sent": first.first_sent_ms,
                 "collection": "sets", "key": json["key"], "op": "patch",
                 "patch": { list: [member] }, "version": version,
             });
@@ -80,6 +81,9 @@ impl Features {
         }
         let at_ms = read_time("at", &options.at)?;
         let mut edit = OfflineEdit::without_version(id, target, at_ms, operation);
+        if let Some(time) = &options.first_sent {
+            edit.first_sent_ms = Some(read_time("first_sent", time)?);
+        }
         if let Some(time) = &options.not_after {
             edit.not_after_ms = Some(read_time("not_after", time)?);
         }

@@ -17,7 +17,7 @@ pub(crate) const MAX_EDITS_PER_MERGE: usize = 1_000;
 /// Merge offline edits
 ///
 /// An edit is a write of a batch, plus its `id`, its time `at`, and the `version` that was read.
-/// Repeating a request is safe, through any node.
+/// Repeating a request is safe, through any node. With `first_sent`, an edit may be of any age.
 #[utoipa::path(
     post, path = "/v1/merge", tag = "data: sync", operation_id = "merge",
     params(SessionTokenHeader),

@@ -3,7 +3,8 @@
 //! Such a marker is in an attribute that is named after the id of the edit. With it, a node
 //! recognizes an edit that comes again, even if its values were replaced since. It also finds the
 //! earlier writes of a client that never got a version for them. Markers are tombstones, and are
-//! remembered as long as deletions are. An older edit is refused.
+//! remembered as long as deletions are. That time begins with their write, whatever the time of the
+//! edit is. A repeat that was first sent longer ago is refused.
 
 use grapevine_crdt::raw::{Dot, EDIT_MARKER_PREFIX, Entity, Field, FieldKey};
 use uuid::Uuid;

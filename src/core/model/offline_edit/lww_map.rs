@@ -7,7 +7,9 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, OfflineWrite, Value as CellValue,
 };
 
-use super::{EditOutcome, MergeContext, OfflineEdit, WinningEdit, duplicates, writes_of};
+use super::{
+    EditOutcome, MergeContext, OfflineEdit, WinningEdit, duplicates, late_edits, writes_of,
+};
 use crate::{DELETION_PREFIX, EntityVersion, Mutation};
 
 pub(super) fn apply(edit: &OfflineEdit, context: MergeContext<'_>) -> (Mutation, EditOutcome) {
@@ -20,7 +22,9 @@ pub(super) fn apply(edit: &OfflineEdit, context: MergeContext<'_>) -> (Mutation,
         // key.
         return (Mutation::default(), EditOutcome::Gone);
     }
-    edit.decide(&seen(edit, entity, own), context)
+    late_edits::replacing_forgotten(context, |context| {
+        edit.decide(&seen(edit, context.entity, own), context)
+    })
 }
 
 /// The client gets the current version only if it has seen all that is left.

@@ -12,13 +12,15 @@ use std::{
 
 use derive_more::Constructor;
 use grapevine_api::{MergeResult, MergeResults};
-use grapevine_crdt::raw::{Dot, Rank, Timestamp};
+use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_data::{
     Caller, Command, EditSource, Features, MAX_LATER_BYTES, OfflineCommand, ParsedEdit, Receipts,
     Reply, ServiceError, VersionSigner, Write, read_parts, refuse_invalid_transactions, to_api,
     unit_ranges, with_user_ids,
 };
-use grapevine_model::{Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionSet, Role};
+use grapevine_model::{
+    Collection, EditOutcome, EntityVersion, Frontier, Horizon, OfflineEdit, PartitionSet, Role,
+};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 use uuid::Uuid;
@@ -30,13 +32,14 @@ use crate::{LocalNode, PendingWrites, Session, Sessions, Writes};
 /// milliseconds.
 const MAX_AGE_ERROR_MS: u64 = 60 * 60 * 1_000;
 
-/// The range of times in which this node accepts offline edits.
+/// The time in which this node recognizes a repeated offline edit. It accepts the edits that were
+/// first sent within that time, however long ago they were made.
 pub struct OfflineWindow {
     now_ms: u64,
     max_age_ms: u64,
     /// If deletions take too much space, they are forgotten earlier. The markers of edits of the
     /// same age are then forgotten too.
-    forgotten: Rank,
+    horizon: Arc<Horizon>,
 }
 
 impl OfflineWindow {
@@ -45,29 +48,33 @@ impl OfflineWindow {
         Ok(Self {
             now_ms: local.now_ms(),
             max_age_ms: local.checkpoints.position_ttl_ms(),
-            forgotten: Rank::at(local.checkpoints.horizon()?.time),
+            horizon: local.checkpoints.horizon()?,
         })
     }
 
-    /// Returns the write of an edit that was made at `time`; `None` if it is too old.
+    /// Returns the write of an edit that was made at `time`; `None` if `first_sent` is too
+    /// long ago.
     pub fn write(
         &self,
         edit: OfflineEdit,
         source: EditSource,
         time: Timestamp,
+        first_sent: Timestamp,
         own: Arc<Mutex<BTreeSet<Dot>>>,
     ) -> Option<Write> {
-        let last_ms = time.unix_ms() + self.max_age_ms;
+        let last_ms = first_sent.unix_ms() + self.max_age_ms;
         let id = edit.target.clone();
-        let command = Box::new(OfflineCommand {
+        let mut command = Box::new(OfflineCommand {
             edit,
             source,
             requested_time: time,
-            forgotten: self.forgotten,
+            first_sent,
+            forgotten: Frontier::default(),
             until: Timestamp::from_unix_ms(last_ms + MAX_AGE_ERROR_MS),
             own,
             prepared: None,
         });
+        command.note_horizon(&self.horizon);
         (self.now_ms <= last_ms).then(|| Write::new(id, Command::Offline(command)))
     }
 }
@@ -143,6 +150,7 @@ impl OfflineEdits {
                     .as_str()
                     .is_none_or(|version| self.signer.verify(&id, version));
                 let time = edit.adjusted_time(ahead_ms, now_ms);
+                let first_sent = edit.first_sent_time(ahead_ms, now_ms);
                 let source = EditSource::Client(json);
                 let own = Arc::clone(own.entry(id.clone()).or_default());
                 targets.push(EditTarget {
@@ -150,7 +158,7 @@ impl OfflineEdits {
                     id,
                     is_version_trusted: edit.is_version_trusted,
                 });
-                parts.extend(window.write(edit, source, time, own));
+                parts.extend(window.write(edit, source, time, first_sent, own));
             }
             if parts.len() < targets.len() {
                 for target in targets {

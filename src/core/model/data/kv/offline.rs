@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::raw::{
-    Deadline, Entity, FieldKey, LwwMapView, OfflineWrite, OrMapView, Timestamp,
-};
+use grapevine_crdt::raw::{Deadline, Entity, FieldKey, OfflineWrite, OrMapView, Timestamp};
 use serde_json::{Value, json};
 
 use super::{EncodedValue, KeyValue};
@@ -40,38 +38,43 @@ impl OfflineOperation for Operation {
     ) -> (Mutation, EditOutcome) {
         let dot = context.dot;
         let bytes = self.0.as_deref();
-        let (mut cells, outcome) =
-            apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
-                let map = OrMapView::new(context.entity);
-                let (cells, winner) = edit.write(&map, offline, context, |write| {
-                    let winner =
-                        write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
-                    let winner = winner.filter(|cell| cell.bytes() != bytes);
-                    winner.map(|cell| (cell.rank.time(), cell.dot.replica))
-                });
-                let outcome = match winner {
-                    None if cells.is_empty() => EditOutcome::AlreadyThere,
-                    None => EditOutcome::Applied(Vec::new()),
-                    Some((time, replica)) => {
-                        let after = merged(offline.entity, &cells);
-                        let value = kv_json(&after, context.time.unix_ms(), MAX_WINNER_BYTES);
-                        EditOutcome::Lost(WinningEdit {
-                            field: "value".to_owned(),
-                            value: value.unwrap_or_default(),
-                            members: Vec::new(),
-                            at: Some(rfc3339(time)),
-                            by: Some(replica.to_string()),
-                        })
-                    }
-                };
-                (cells, outcome)
+        let now_ms = context.time.unix_ms();
+        apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
+            if bytes.is_some()
+                && edit.needs_entity(context)
+                && KeyValue::read(context.entity, now_ms).is_none()
+            {
+                return (Vec::new(), EditOutcome::Gone);
+            }
+            let map = OrMapView::new(context.entity);
+            let (mut cells, winner) = edit.write(&map, offline, context, |write| {
+                let winner =
+                    write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
+                let winner = winner.filter(|cell| cell.bytes() != bytes);
+                winner.map(|cell| (cell.rank.time(), cell.dot.replica))
             });
-        if bytes.is_some() && offline.entity.is_empty() && !context.frontier.is_empty() {
-            // A later value may have been collected here and still be held elsewhere.
-            let collected = &context.frontier.vector;
-            cells.push(LwwMapView::new(offline.entity).clearing(collected, dot));
-        }
-        (cells, outcome)
+            if cells.iter().any(|cell| cell.field.attribute().is_none())
+                && let Some(clearing) = context.register_clearing()
+            {
+                cells.insert(0, clearing);
+            }
+            let outcome = match winner {
+                None if cells.is_empty() => EditOutcome::AlreadyThere,
+                None => EditOutcome::Applied(Vec::new()),
+                Some((time, replica)) => {
+                    let after = merged(offline.entity, &cells);
+                    let value = kv_json(&after, now_ms, MAX_WINNER_BYTES);
+                    EditOutcome::Lost(WinningEdit {
+                        field: "value".to_owned(),
+                        value: value.unwrap_or_default(),
+                        members: Vec::new(),
+                        at: Some(rfc3339(time)),
+                        by: Some(replica.to_string()),
+                    })
+                }
+            };
+            (cells, outcome)
+        })
     }
 }
 

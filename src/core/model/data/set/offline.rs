@@ -55,17 +55,14 @@ impl OfflineOperation for Operation {
                 Self::Add(bytes) => {
                     let generation = GenerationId::new(dot, context.time);
                     // The additions that the client had read may be replaced here.
-                    let frontier = context
+                    let observed = context
                         .entity
                         .cells_of(&field)
                         .filter(|cell| observation.covers(cell.dot))
                         .map(|cell| cell.rank)
-                        .fold(
-                            offline.frontier.max(Rank::at(observation.time())),
-                            Rank::max,
-                        );
+                        .fold(Rank::at(observation.time()), Rank::max);
                     let offline = OfflineWrite {
-                        frontier,
+                        observed,
                         ..*offline
                     };
                     (offline.rank(&field), generation.value(bytes.clone()))

@@ -200,6 +200,10 @@ impl OfflineOperation for Operation {
         if is_repeated && !matches!(self, Self::Delete) && is_deleted_online(offline.entity) {
             return (Mutation::default(), EditOutcome::Gone);
         }
+        let is_change = matches!(self, Self::Patch(_) | Self::Put(_)) && !is_repeated;
+        if is_change && edit.needs_entity(context) && !offline.entity.is_visible() {
+            return (Mutation::default(), EditOutcome::Gone);
+        }
         let is_own = |dot| context.own.contains(&dot);
         let apply = |patch: &ContactPatch| {
             let entity = offline.entity;
