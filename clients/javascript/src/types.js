@@ -165,9 +165,10 @@
  * @property {string} [content_type]
  */
 /**
- * @typedef {object} EditDetails What a copy adds to an edit. The first eight go to a node.
+ * @typedef {object} EditDetails What a copy adds to an edit. The first nine go to a node.
  * @property {string} id
  * @property {string} at
+ * @property {number} [first_sent] The time of the first request that may have brought it to a node.
  * @property {string} [version]
  * @property {Fields} [base]
  * @property {string[][]} [creates]
@@ -185,6 +186,7 @@
  * @property {boolean} [needsRow] The copy shows this patch only on a record that it has.
  * @property {string} [buildsOn] The edit has no effect without the records under this prefix.
  * @property {string} [members] The edit changes only the roles of these members of a folder.
+ * @property {string} [heldBy] It is set aside with the edit of this id, which may have been applied.
  * @property {number} [mergedMs] When a node has stored it.
  */
 /** @typedef {Edit & EditDetails} PendingEdit */

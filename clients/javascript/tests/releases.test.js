@@ -41,8 +41,10 @@ for (const name of readdirSync(RELEASES))
   test(`the edits that wait in a copy of ${name} are visible, and are sent`, async (context) => {
     const recorded = JSON.parse(readFileSync(new URL(`${name}/local_copy.json`, RELEASES), "utf8"));
     await createDatabase(name, recorded);
-    let sent;
-    context.mock.method(globalThis, "fetch", async (/** @type {any[]} */ ...[, { body }]) => {
+    /** @type {Record<string, unknown>[]} */
+    let sent = [];
+    context.mock.method(globalThis, "fetch", async (/** @type {any[]} */ ...[url, { body }]) => {
+      if (String(url).endsWith("/healthz")) return Response.json({}, { headers: { "Grapevine-Api": "1" } });
       if (body) sent = JSON.parse(body).edits;
       throw new TypeError("the network is down");
     });
@@ -53,7 +55,10 @@ for (const name of readdirSync(RELEASES))
     // `tests/contract/releases.rs` shows that a node applies these edits.
     const current = (/** @type {any} */ { member, ...edit }) =>
       member ? { ...edit, op: "patch", patch: { remove: [member] } } : edit;
-    assert.deepEqual(sent, recorded.request.edits.map(current));
+    assert.deepEqual(
+      sent.map(({ first_sent, ...edit }) => edit),
+      recorded.request.edits.map(current),
+    );
     const { nickname, title } = (await copy.get("contacts", "logged")) ?? assert.fail();
     assert.deepEqual([nickname, title], ["offline", "Captain"]);
     assert.deepEqual([copy.state.waiting, copy.state.setAside], [6, 1]);

@@ -6,17 +6,20 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Grapevine } from "../src/client.js";
 import { Cluster, program } from "./cluster.js";
-import { openDevice, setAside, untilSynced, update } from "./device.js";
+import { editCurrent, openDevice, remove, setAside, untilSynced, update } from "./device.js";
 
-test("records that a restore has lost are set aside, and can be sent again", async (context) => {
+test("records and deletions that a restore has lost are set aside, and can be sent again", async (context) => {
   const cluster = await Cluster.start(1);
   context.after(() => cluster.close());
   const [node] = cluster.nodes;
   const [backup, data, secret] = ["backup", node.name, "secret"].map((name) => join(cluster.directory, name));
   const other = new Grapevine({ nodes: node.url });
-  for (const key of ["same", "older", "newer", "diverged"]) await other.maps.put(key, { text: "backup" });
+  for (const key of ["same", "older", "newer", "diverged", "deleted", "again"]) await other.maps.put(key, { text: "backup" });
   await other.contacts.put("ada", { name: "Ada", note: "backup" });
   await other.counters.increment("count", 2);
+  await other.contacts.put("deleted-contact", { name: "Bo" });
+  for (const key of ["deleted-value", "replaced-value"]) await other.kv.put(key, "backup");
+  await other.sets.add("deleted-member", "backup");
   execFileSync(program, ["backup", "--node", node.url, "--output", backup], { stdio: "pipe" });
 
   await other.contacts.put("ada", { name: "Ada", phones: [{ number: "+1 555 0100" }], groups: ["crew"] });
@@ -29,6 +32,12 @@ test("records that a restore has lost are set aside, and can be sent again", asy
   for (const id of ["older", "diverged"]) await update(notes, id, { text: "device", title: null });
   for (const id of ["lost", "unwanted"]) await notes.create(id, { text: "device", title: null });
   await copy.counter("count").increment(3);
+  for (const id of ["deleted", "again"]) await remove(notes, id);
+  await editCurrent(copy, { collection: "contacts", key: "deleted-contact", op: "delete" });
+  for (const key of ["deleted-value", "replaced-value"]) await editCurrent(copy, { collection: "kv", key, op: "delete" });
+  await copy.edit({ collection: "sets", key: "deleted-member", op: "patch", patch: { remove: ["backup"] } });
+  await copy.sync();
+  await notes.create("again", { text: "device", title: null });
   await copy.sync();
   (await openDevice(context, node, { name: "narrow", prefix: "lost" })).copy.close();
   link.set("partitioned");
@@ -40,14 +49,16 @@ test("records that a restore has lost are set aside, and can be sent again", asy
   await node.start(["--token-wait-ms", "50"]);
   other.newSession();
   await other.maps.put("newer", { text: "after" });
+  await other.kv.put("replaced-value", "after");
   await other.maps.patch("diverged", { rank: 7 });
   link.set("open");
   await untilSynced(copy, 60);
 
   const lost = await setAside(copy);
   const keys = lost.map(({ key }) => key).sort();
-  assert.deepEqual(keys, ["ada", "diverged", "edited", "joan", "lost", "older", "set", "unwanted", "value"]);
-  assert.deepEqual(await ids(), ["diverged", "newer", "older", "same"]);
+  const deleted = ["deleted", "deleted-contact", "deleted-member", "deleted-value"];
+  assert.deepEqual(keys, ["ada", "again", ...deleted, "diverged", "edited", "joan", "lost", "older", "set", "unwanted", "value"]);
+  assert.deepEqual(await ids(), ["again", "deleted", "diverged", "newer", "older", "same"]);
   const wider = await openDevice(context, node, { name: "narrow" });
   assert.equal((await setAside(wider.copy)).length, 1, "a new prefix notices the loss too");
 
@@ -63,4 +74,7 @@ test("records that a restore has lost are set aside, and can be sent again", asy
   assert.equal((await other.counters.get("count")).value, 5);
   assert.equal(await (await other.kv.get("value"))?.text(), "device");
   assert.deepEqual((await other.sets.members("set")).items, ["device"]);
+  assert.deepEqual([await other.maps.get("deleted"), await other.kv.get("deleted-value")], [undefined, undefined]);
+  assert.deepEqual([await other.maps.get("again"), (await other.sets.members("deleted-member")).items], [device, []]);
+  await assert.rejects(other.contacts.get("deleted-contact"), { kind: "not-found" });
 });

@@ -5,7 +5,7 @@ import { after, before, beforeEach, test } from "node:test";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { openDatabase } from "../src/copy/database.js";
 import { Cluster, Link, ReverseProxy, until } from "./cluster.js";
-import { editCurrent, refusals } from "./device.js";
+import { editCurrent, refusals, update } from "./device.js";
 
 const DAY_MS = 86_400_000;
 
@@ -44,11 +44,14 @@ async function open(options = {}, nodes = link.url) {
  * Makes the edits of an offline copy older.
  * @param {LocalCopy} copy @param {string} name @param {number[]} days The age of each edit.
  */
-async function age(copy, name, days) {
+const age = (copy, name, days) =>
+  changeEdits(copy, name, (index) => ({ at: new Date(Date.now() - days[index] * DAY_MS).toISOString() }));
+
+/** @param {LocalCopy} copy It is offline. @param {string} name @param {(index: number) => object} changesOf */
+async function changeEdits(copy, name, changesOf) {
   const database = await openDatabase(name);
   await database.write(["edits"], async ({ edits }) => {
-    for (const [index, edit] of (await edits.list()).entries())
-      edits.put({ ...edit, at: new Date(Date.now() - days[index] * DAY_MS).toISOString() });
+    for (const [index, edit] of (await edits.list()).entries()) edits.put({ ...edit, ...changesOf(index) });
   });
   database.close();
   // A background upload may have read the old rows. It must fail before the link opens.
@@ -97,47 +100,99 @@ test("a patch keeps the other fields, whatever is given as the value that was re
   assert.deepEqual((await copy.get("maps", key))?.fields, { title: "Van", checks: { horn: true, oil: 1 } });
 });
 
-test("an edit is good for 30 days, and an older one stays whole until it is sent again", async () => {
-  link.set("partitioned");
-  const copy = await open({ name: "old" });
-  /** @type {string[]} */
-  const merged = [];
-  copy.addEventListener("merged", (/** @type {any} */ { detail }) =>
-    merged.push(...detail.map((/** @type {any} */ { edit }) => edit.key)),
-  );
-  await assert.rejects(copy.sync());
-  const contact = { name: "Ida Holm", note: "met at the fair" };
-  await copy.edit({ collection: "contacts", key: "old", op: "create", contact });
-  await copy.edit({ collection: "contacts", key: "old", op: "patch", patch: { note: "calls on Mondays" } });
-  await copy.edit({ collection: "contacts", key: "young", op: "create", contact });
-  await age(copy, "old", [31, 29]);
-  link.set("open");
-  await copy.sync();
-  await copy.sync();
-  assert.deepEqual(
-    [merged, await refusals(copy), (await copy.get("contacts", "old"))?.name],
-    [["young"], ["too_old"], "Ida Holm"],
-  );
-  const [change] = await copy.pending();
-  await Promise.all([copy.retry(change), copy.retry(change)]);
-  await copy.sync();
-  const { name, note, conflicts } = await direct.contacts.get("old");
-  assert.deepEqual([name, note, conflicts, await copy.pending()], ["Ida Holm", "calls on Mondays", 0, []]);
-});
-
-test("an old edit that is sent again keeps a colleague's later value as a conflict", async () => {
+test("edits of any age arrive by themselves, with their own times", async () => {
   const read = await direct.contacts.put("bo", { name: "Bo" });
   link.set("partitioned");
-  const copy = await open({ name: "conflict" });
+  const copy = await open({ name: "old" });
+  await copy.edit({ collection: "contacts", key: "old", op: "create", contact: { name: "Ida Holm" } });
   await copy.edit({ collection: "contacts", key: "bo", op: "patch", patch: { title: "Mine" } }, read);
-  await age(copy, "conflict", [31]);
+  await copy.counter("old").increment(5);
+  await age(copy, "old", [400, 100, 31]);
   await direct.contacts.patch("bo", { title: "Theirs" });
   link.set("open");
   await copy.sync();
-  await copy.retry((await copy.pending())[0]);
-  await copy.sync();
   const [{ value, shown }] = (await direct.contacts.conflicts("bo")).items;
-  assert.deepEqual([value, shown.value].sort(), ["Mine", "Theirs"]);
+  assert.deepEqual([value, shown.value, await copy.pending()], ["Mine", "Theirs", []]);
+  assert.deepEqual([(await direct.contacts.get("old")).name, (await direct.counters.get("old")).value], ["Ida Holm", 5]);
+});
+
+test("a copy that has heard nothing lately sends no edit into a dead line", async (context) => {
+  const copy = await open();
+  await copy.sync();
+  context.mock.timers.enable({ apis: ["Date"], now: Date.now() + 60_000 });
+  /** @type {string[]} */
+  const methods = [];
+  context.mock.method(globalThis, "fetch", async (/** @type {any[]} */ ...[, { method }]) => {
+    methods.push(method);
+    throw new TypeError("the network is down");
+  });
+  await copy.counter(uuid()).increment(1);
+  await assert.rejects(copy.sync());
+  assert.deepEqual([methods.includes("POST"), (await copy.pending())[0].edits[0].state], [false, "waiting"]);
+});
+
+test("an old repeat holds back only its batch and the edits that need its creation, and never counts twice", async () => {
+  const prefix = `${uuid()}/`;
+  await direct.maps.put(`${prefix}board`, { title: "Board" });
+  const copy = await open({ name: prefix, prefix, collections: ["maps", "counters"] });
+  await copy.sync();
+  link.set("partitioned");
+  await assert.rejects(copy.sync());
+  const records = copy.collection(prefix);
+  const board = (await records.get("board")) ?? assert.fail();
+  await copy.batch((batch) => {
+    batch.create(records, "card", { text: "new" });
+    batch.save(records.form(board), { top: "card" });
+    batch.counter(`${prefix}cards`).increment(1);
+  });
+  await changeEdits(copy, prefix, () => ({ state: "sent", first_sent: Date.now() - 31 * DAY_MS }));
+  await update(records, "card", { done: true });
+  await update(records, "board", { title: "Plan" });
+  link.set("open");
+  await copy.sync();
+  const pending = async () =>
+    (await copy.pending()).map(({ key, edits, refusal }) => [
+      key.slice(prefix.length),
+      edits.length,
+      refusal?.kind,
+      refusal?.mayHaveArrived,
+    ]);
+  assert.deepEqual(await pending(), [
+    ["card", 2, "too_old", true],
+    ["board", 1, "too_old", true],
+    ["cards", 1, "too_old", true],
+  ]);
+  const read = () => Promise.all(["board", "card"].map((id) => direct.maps.get(prefix + id)));
+  assert.deepEqual(await read(), [{ title: "Plan" }, undefined]);
+
+  await copy.retry((await copy.pending())[1]);
+  await copy.sync();
+  assert.deepEqual(await read(), [
+    { title: "Plan", top: "card" },
+    { text: "new", done: true },
+  ]);
+  assert.deepEqual([await pending(), (await direct.counters.get(`${prefix}cards`)).value], [[["cards", 1, "too_old", true]], 0]);
+});
+
+test("the edits of 0.7.0 have their own time as their age if it has sent them, and its refusals stay", async () => {
+  const read = await direct.contacts.put("cy", { name: "Cy" });
+  link.set("partitioned");
+  const copy = await open({ name: "0.7.0" });
+  await copy.edit({ collection: "contacts", key: "cy", op: "patch", patch: { title: "Mine" } }, read);
+  for (const key of ["refused", "sent", "unsent"]) await copy.counter(key).increment(1);
+  await age(copy, "0.7.0", [40, 40, 40, 40]);
+  const refusal = { kind: "too_old", reason: "too old", key: "", errors: [], mayHaveArrived: false };
+  const failed = { state: "failed", refusal };
+  await changeEdits(copy, "0.7.0", (index) => [{ ...failed, mayHaveArrived: true }, failed, { state: "sent" }, {}][index]);
+  await direct.contacts.patch("cy", { title: "Theirs" });
+  link.set("open");
+  await copy.sync();
+  const counts = () => Promise.all(["refused", "sent", "unsent"].map(async (key) => (await direct.counters.get(key)).value));
+  assert.deepEqual([await refusals(copy), await counts()], [Array(3).fill("too_old"), [0, 0, 1]]);
+  for (const change of await copy.pending()) await copy.retry(change);
+  await copy.sync();
+  const [{ value, shown }] = (await direct.contacts.conflicts("cy")).items;
+  assert.deepEqual([value, shown.value, await refusals(copy), await counts()], ["Mine", "Theirs", ["too_old"], [1, 0, 1]]);
 });
 
 test("all rejected edits stay, however many there are", async () => {

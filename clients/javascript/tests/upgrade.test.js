@@ -35,7 +35,7 @@ const SCHEMAS = {
 async function createOldCopy(release) {
   const schema = SCHEMAS[release];
   const text = readFileSync(new URL(`${release}/unsent_work.json`, RELEASES), "utf8");
-  // The edits must not be too old, and must keep their order.
+  // The edits that were sent must not be too old, and all must keep their order.
   const shiftMs = Date.now() - Date.parse(JSON.parse(text).edits.at(-1)[1].at);
   const recorded = JSON.parse(text, (name, value) => {
     if (name === "at" && typeof value === "string") return new Date(Date.parse(value) + shiftMs).toISOString();

@@ -66,7 +66,7 @@ const EMPTY_CONTACT = {
 
 /** Leaves out the properties that only the copy needs. @param {PendingEdit} stored */
 export function requestForm(stored) {
-  const { seq, firstSeq, state, refusal, mayHaveArrived, mergedMs, ...rest } = stored;
+  const { seq, firstSeq, state, refusal, mayHaveArrived, mergedMs, heldBy, ...rest } = stored;
   const { name, needsRow, isNew, buildsOn, members, ...edit } = rest;
   return edit;
 }
@@ -79,7 +79,7 @@ export function requestForm(stored) {
 export function checkEdit(given) {
   /** @type {PendingEdit} */
   const json = readJson(writeJson(given));
-  const { id, at, version, base, creates, not_after, own_since, group, ...edit } =
+  const { id, at, first_sent, version, base, creates, not_after, own_since, group, ...edit } =
     requestForm(json);
   delete Object(edit.contact).versions;
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];

@@ -10,7 +10,7 @@ import { editsOf, entityOf } from "./database.js";
 export const MAX_EDITS = 1_000;
 const SET_ASIDE_REASONS = {
   deleted: "somebody has deleted the record",
-  missing: "the nodes lack this record, or have an older one",
+  missing: "the nodes lack this record or its deletion, or have an older record",
   draft: "the form was not saved",
 };
 
@@ -64,13 +64,16 @@ export function changesOf(queued) {
   });
 }
 
-/** Returns a change for each row of the table `setAside`. @param {SetAside[]} rows @returns {PendingChange[]} */
+/** Returns the changes in the table `setAside`. @param {SetAside[]} rows @returns {PendingChange[]} */
 export function setAsideChanges(rows) {
-  return rows.map(({ seq, edit, isDraft, isDeleted }) => {
+  const changes = groupBy(rows, ({ seq, edit }) => (edit.heldBy ? changeKey(edit) : seq));
+  return [...changes.values()].map((change) => {
+    const [{ edit, isDraft, isDeleted }] = change;
     const { collection, key, mayHaveArrived = false } = edit;
     const kind = isDeleted ? "deleted" : isDraft ? "draft" : "missing";
     /** @type {Refusal} */
-    const refusal = { kind, reason: SET_ASIDE_REASONS[kind], key, errors: [], mayHaveArrived };
-    return { collection, key, state: "set_aside", refusal, edits: [{ ...edit, seq }] };
+    const own = { kind, reason: SET_ASIDE_REASONS[kind], key, errors: [], mayHaveArrived };
+    const edits = change.map(({ seq, edit }) => ({ ...edit, seq }));
+    return { collection, key, state: "set_aside", refusal: edit.refusal ?? own, edits };
   });
 }

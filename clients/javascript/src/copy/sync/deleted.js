@@ -50,7 +50,9 @@ export async function deletedFields(setAside, key) {
 export async function dropLostAsDeleted(setAside) {
   /** @type {SetAside[]} */
   const rows = await setAside.list();
-  const lost = rows.filter(({ isDeleted, isDraft }) => !isDeleted && !isDraft);
+  const lost = rows.filter(
+    ({ edit, isDeleted, isDraft }) => !isDeleted && !isDraft && !edit.heldBy,
+  );
   const lostEntities = new Set(lost.map(({ edit }) => entityOf(edit)));
   for (const { seq, edit, isDeleted } of rows)
     if (isDeleted && lostEntities.has(entityOf(edit))) setAside.delete(seq);

@@ -14,7 +14,7 @@ import { deletedBases, dropLostAsDeleted, editedAndDeleted, setAsideDeleted } fr
 import { continuePosition } from "./new_rights.js";
 import { requestPage } from "./page_request.js";
 import { readRecent } from "./results.js";
-import { setAside } from "./set_aside.js";
+import { setAside, setAsideDeletions, takeUndoneDeletions } from "./set_aside.js";
 
 /** @import { ChangesPage } from "../../api.js" */
 /** @import { Database } from "../database.js" */
@@ -30,7 +30,7 @@ const PAGE_SIZE = 1_000;
 const MAX_DEFERRED = 10_000;
 /** A tab with another filter can make a download repeat this many requests. */
 const MAX_OVERTAKEN_PAGES = 3;
-const TABLES = ["entities", "meta", "edits", "setAside"];
+const TABLES = ["entities", "meta", "edits", "counts", "setAside"];
 
 /**
  * Gets the changes since the last time. Returns false if the collection is too large, or is denied.
@@ -119,6 +119,8 @@ export async function download(client, database, scope, options) {
         meta.put(other, progressKey(scope));
         if (!page) {
           meta.put(1, "countCursor");
+          // These records were created again before the loss.
+          if (!keepLost) await takeUndoneDeletions(tables, scope);
           return "upload";
         }
         return other?.overflow && !page.next && !overflow?.skipsRest ? "too large" : "retry";
@@ -133,6 +135,8 @@ export async function download(client, database, scope, options) {
       const stored = await storePage(tables, scope, progress, page, keepLost);
       if (collection === "maps") await keepDeleted(tables, page, stored.deletedRows);
       if (keepLost) await dropLostAsDeleted(tables.setAside);
+      if (keepLost && !(await readProgress(meta, scope)).mayBeLost)
+        await setAsideDeletions(tables, scope);
       return { waiting, ...stored };
     });
     if (result === "too large" || result === "stop") return false;

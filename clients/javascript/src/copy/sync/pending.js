@@ -35,11 +35,28 @@ export async function discard(tables, change, allowed = []) {
 /** @param {Record<string, Table>} tables @param {PendingChange} change */
 export async function retry(tables, change) {
   if (change.state === "set_aside") return enqueueSetAside(tables, change);
+  // In a copy of 0.7.0, such edits are still in the queue.
+  for (const edit of await editsWithBatches(tables, change))
+    if (edit.refusal?.kind === "too_old") tables.edits.put(asNewSending(edit));
   for (const edit of await currentEdits(tables.edits, change)) {
     // The next try needs to know what a node has said. But no node has seen an `incomplete` edit.
     const refusal = edit.refusal?.kind === "incomplete" ? undefined : edit.refusal;
-    if (edit.state !== "sent") tables.edits.put({ ...edit, state: "waiting", refusal });
+    // Without the version of the deleted entity, a put creates a new one.
+    const version = refusal?.kind === "gone" && edit.op === "put" ? undefined : edit.version;
+    if (edit.state !== "sent") tables.edits.put({ ...edit, state: "waiting", refusal, version });
   }
+}
+
+/**
+ * The person wants an edit although it may have been applied. It keeps its time, so it hides no later
+ * value. But a count would count twice, so it goes alone, and a node decides whether it is too old.
+ * @template {Omit<PendingEdit, "seq">} E
+ * @param {E} edit
+ * @returns {E}
+ */
+function asNewSending(edit) {
+  if (!edit.mayHaveArrived) return edit;
+  return isCount(edit) ? { ...edit, group: undefined } : { ...edit, first_sent: Date.now() };
 }
 
 /**
@@ -68,13 +85,24 @@ async function editsWithBatches({ edits: queue }, change) {
   return [...edits, ...batches.flat()];
 }
 
-/** Returns the edit with its batch, each with the `seq` of its row. @param {Record<string, Table>} tables @param {PendingChange} change */
-async function setAsideEdits({ setAside }, { edits: [{ seq, group }] }) {
+/**
+ * Returns the edits with their batches, each with the `seq` of its row.
+ * @param {Record<string, Table>} tables
+ * @param {PendingChange} change
+ * @param {("group" | "heldBy")[]} links Edits that agree in one of these go together.
+ * @returns {Promise<PendingEdit[]>}
+ */
+async function setAsideEdits({ setAside }, { edits }, links = ["group"]) {
+  const seqs = new Set(edits.map(({ seq }) => seq));
+  const linksOf = (/** @type {PendingEdit} */ edit) => links.flatMap((link) => edit[link] ?? []);
+  const linked = new Set(edits.flatMap(linksOf));
   /** @type {(SetAside | undefined)[]} */
-  const rows = group
-    ? (await setAside.list()).filter(({ edit }) => edit.group === group)
-    : [await setAside.get(seq)];
-  return rows.flatMap((row) => (row ? { ...row.edit, seq: row.seq } : []));
+  const rows = await (linked.size
+    ? setAside.list()
+    : Promise.all([...seqs].map((seq) => setAside.get(seq))));
+  return rows
+    .flatMap((row) => (row ? { ...row.edit, seq: row.seq } : []))
+    .filter((edit) => seqs.has(edit.seq) || linksOf(edit).some((link) => linked.has(link)));
 }
 
 /**
@@ -85,11 +113,14 @@ async function setAsideEdits({ setAside }, { edits: [{ seq, group }] }) {
  */
 async function enqueueSetAside(tables, change) {
   const { edits: queue, setAside } = tables;
-  for (const { seq, ...edit } of await setAsideEdits(tables, change)) {
+  const edits = await setAsideEdits(tables, change, ["group", "heldBy"]);
+  for (const { seq, heldBy, ...edit } of edits) {
     setAside.delete(seq);
     const queued = await entityEdits(queue, edit);
-    const isNew = !edit.patch && !edit.version;
-    queue.put({ ...edit, id: edit.id ?? uuid(), state: "waiting", isNew });
+    // Only the last value of a key counts. If that has lost, it must not be sent with this one.
+    if (heldBy && edit.collection === "kv" && queued.some(({ id }) => id > edit.id)) continue;
+    const isNew = heldBy ? edit.isNew : !edit.patch && !edit.version;
+    queue.put({ ...asNewSending(edit), id: edit.id ?? uuid(), state: "waiting", isNew });
     for (const { seq, ...later } of queued.filter(({ id }) => !edit.id || id > edit.id)) {
       queue.delete(seq);
       queue.put(later);

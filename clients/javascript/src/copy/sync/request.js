@@ -17,14 +17,16 @@ import { withNewId } from "./join.js";
 /** The states `sent` and `waiting`, which sort after the others. */
 const DUE = { index: "state", from: "sent" };
 const isDue = (/** @type {PendingEdit} */ { state }) => state >= DUE.from;
-/** A request adds up to this many bytes to each edit: `group` and `follows`. */
-const OVERHEAD_BYTES = 100;
+/** A request adds up to this many bytes to each edit: `group`, `follows` and `first_sent`. */
+const OVERHEAD_BYTES = 130;
 
 const encoder = new TextEncoder();
 
 /** Returns the size of some edits in a request. @param {PendingEdit[]} edits */
-export const requestBytes = (edits) =>
-  encoder.encode(formatJson(edits.map(requestForm))).length + edits.length * OVERHEAD_BYTES;
+export function requestBytes(edits) {
+  const forms = edits.map((edit) => requestForm({ ...edit, first_sent: undefined }));
+  return encoder.encode(formatJson(forms)).length + edits.length * OVERHEAD_BYTES;
+}
 
 /** An edit without a `group` is one by itself. @param {PendingEdit[]} edits */
 export const groupsOf = (edits) => [...groupBy(edits, ({ group, id }) => group ?? id).values()];
@@ -75,8 +77,11 @@ export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
     if (edits.length === count) break;
     const sent = withNewTime(group, newId).map((edit) => {
       const mayHaveArrived = edit.mayHaveArrived || edit.state === "sent";
-      queue.put({ ...edit, state: "sent", mayHaveArrived });
-      return { ...edit, mayHaveArrived };
+      // A request that a node has refused does not count. Neither does one with an update of a Yjs
+      // document, which may apply twice, and which the later updates need.
+      const first_sent = mayHaveArrived && !edit.buildsOn ? edit.first_sent : Date.now();
+      queue.put({ ...edit, state: "sent", mayHaveArrived, first_sent });
+      return { ...edit, mayHaveArrived, first_sent };
     });
     // In the queue, `group` names a batch. In the request, it names all these edits.
     const groupId = sent.length > 1 ? sent[0].id : undefined;
@@ -118,20 +123,18 @@ function splitBetweenBatches(linked) {
 }
 
 /**
- * A change that was refused for its time is due only if the person wants it now. But a count that
- * may have arrived keeps its time, because the nodes may have forgotten its id.
+ * A key-value that has lost is due only if the person wants it now, so it becomes a new edit.
  * @param {PendingEdit[]} edits
  * @param {() => string} newId
  * @returns {PendingEdit[]}
  */
 function withNewTime(edits, newId) {
-  const isOld = edits.some(
-    ({ refusal }) => refusal?.kind === "too_old" || refusal?.kind === "lost",
-  );
-  if (!isOld || edits.some(({ state }) => state === "sent")) return edits;
-  const at = new Date().toISOString();
-  return edits.map(({ not_after, ...edit }) =>
-    isCount(edit) && edit.mayHaveArrived ? edit : { ...withNewId(edit, newId), at },
+  const lost = new Set(edits.filter(({ refusal }) => refusal?.kind === "lost").map(entityOf));
+  if (lost.size === 0 || edits.some(({ state }) => state === "sent")) return edits;
+  const now = new Date();
+  const times = { at: now.toISOString(), first_sent: now.getTime(), not_after: undefined };
+  return edits.map((edit) =>
+    lost.has(entityOf(edit)) ? { ...withNewId(edit, newId), ...times } : edit,
   );
 }
 

@@ -1,13 +1,14 @@
 // Stores the results of a request. A merged edit moves into its row, and a refused one stays.
 
 import { entityOf, rowKey } from "../database.js";
-import { applyEdits, editIds } from "../edits.js";
+import { applyEdits, editIds, isRemoval } from "../edits.js";
 import { isSame } from "../merge_patch.js";
 import { noteUnshown } from "../own_edits.js";
 import { changeKey, entityEdits, groupBy, isCount, isMerged } from "../queue.js";
 import { rowWriter } from "../rows.js";
 import { setAsideDeleted } from "./deleted.js";
 import { joinEdit, storeJoined } from "./join.js";
+import { setAsideRepeats } from "./old_repeats.js";
 import { fitting, groupsOf } from "./request.js";
 
 /** @import { MergeResult } from "../../api.js" */
@@ -21,18 +22,18 @@ import { fitting, groupsOf } from "./request.js";
 const MAX_RECENT_MS = 86_400_000;
 const MAX_RECENT = 500;
 const MAX_RECENT_BYTES = 250_000;
-/** A row cannot tell which counts a cluster has lost. So merged counts are retained for longer. */
+/** No row can tell which counts and deletions a cluster has lost. So `counts` retains both longer. */
 const MAX_COUNT_AGE_MS = 30 * 86_400_000;
 const MAX_COUNTS = 100_000;
 /** The refusals that a repeat cannot change. @type {Record<string, string>} */
 const FINAL_REASONS = {
   lost: "somebody has stored a later value",
-  gone: "the contact does not exist",
-  too_old: "the change is older than the deletions that the nodes remember",
+  gone: "the contact or the key-value does not exist any more",
 };
 
-/** @param {PendingEdit} count */
-export const isExpired = ({ at }) => Date.now() - Date.parse(at) > MAX_COUNT_AGE_MS;
+/** @param {PendingEdit} retained */
+export const isExpired = ({ at, first_sent = Date.parse(at) }) =>
+  Date.now() - first_sent > MAX_COUNT_AGE_MS;
 
 /**
  * @param {Result} result
@@ -62,24 +63,35 @@ export async function storeResults(tables, results) {
     results.map(({ edit }) => edit),
     ({ group, id }) => group ?? id,
   );
-  const lastResults = new Map(results.map(({ edit, result }) => [changeKey(edit), result]));
+  const lastResults = new Map(results.map((one) => [changeKey(one.edit), one]));
   const gone = new Set(results.flatMap(({ edit }, at) => (stored[at]?.id === edit.id ? [] : edit)));
   const merged = [];
   const refused = [];
+  /** @type {PendingEdit[]} */
+  const repeats = results.flatMap(({ edit, result }, index) => {
+    const current = stored[index];
+    return result.status === "too_old" && current?.id === edit.id && current.mayHaveArrived
+      ? current
+      : [];
+  });
   for (const [index, { edit, result }] of results.entries()) {
     const current = stored[index];
     // Another tab has sent it too, or the person has discarded it.
     if (current?.id !== edit.id) continue;
     if (isMerged(result)) merged.push({ edit, result });
+    const last = lastResults.get(changeKey(edit)) ?? { edit, result };
+    // A late patch has found its contact deleted, and a newer one has brought the contact back.
+    const isRevived = result.status === "gone" && isMerged(last.result) && last.edit.op === "patch";
+    const isTooOld = result.status === "too_old";
     // An edit that has lost no longer matters if a later one has replaced it.
-    if (isMerged(result) || isMerged(lastResults.get(changeKey(edit)) ?? result)) {
+    if (isMerged(result) || (isMerged(last.result) && !isRevived && !isTooOld)) {
       queue.delete(edit.seq);
       continue;
     }
     const group = groups.get(edit.group ?? edit.id) ?? [edit];
     const mayHaveArrived = current.mayHaveArrived || edit.mayHaveArrived;
-    // A discarded edit may have caused the refusal, so the rest of its group gets a new try.
-    if (group.some((other) => gone.has(other))) {
+    // A discarded edit or an old repeat may have caused the refusal, so the rest gets a new try.
+    if (isRevived || (isTooOld && repeats.length) || group.some((other) => gone.has(other))) {
       queue.put({ ...current, state: "waiting", refusal: undefined, mayHaveArrived });
       continue;
     }
@@ -87,13 +99,11 @@ export async function storeResults(tables, results) {
     queue.put({ ...current, state, refusal: refusalOf(result, group), mayHaveArrived });
     if (!isCount(edit)) refused.push(edit);
   }
+  await setAsideRepeats(tables, repeats);
   // Chromium leaves deleted rows in an index, where each read must skip them, until a full clear.
   if (!(await queue.lastKey())) queue.clear();
   await storeRows(tables, merged);
-  await retain(
-    tables,
-    merged.map(({ edit }) => edit),
-  );
+  await retain(tables, merged);
   if (refused.length) await joinRefused(tables, refused);
 }
 
@@ -132,18 +142,25 @@ async function storeRows(tables, merged) {
   await setAsideDeleted(setAside, deleted);
 }
 
-/** Retains merged edits for a node that lacks them. @param {Record<string, Table>} tables @param {PendingEdit[]} merged */
+/** Retains merged edits for a node that lacks them. @param {Record<string, Table>} tables @param {EditResult[]} merged */
 async function retain({ meta, counts }, merged) {
   const mergedMs = Date.now();
   const recent = [
     ...(await readRecent(meta)),
-    ...merged.map(({ refusal, ...edit }) => ({ ...edit, mergedMs })),
+    ...merged.map(({ edit: { refusal, ...edit } }) => ({ ...edit, mergedMs })),
   ];
   meta.put(fitting(groupsOf(recent.reverse()), MAX_RECENT_BYTES, MAX_RECENT).reverse(), "recent");
-  const added = merged.filter(isCount);
+  // A record that has survived its deletion says nothing about a loss.
+  const added = merged.filter(
+    ({ edit, result }) =>
+      isCount(edit) || (isRemoval(edit) && !result.later && !result.leaves_out_later),
+  );
   if (added.length === 0) return;
-  for (const { id, at, collection, key, op, by } of added)
-    counts.put({ id, at, collection, key, op, by });
+  for (const { edit } of added) {
+    const { id, at, first_sent, collection, key, op, by, patch, version } = edit;
+    const details = isCount(edit) ? { by } : { patch, version };
+    counts.put({ id, at, first_sent, collection, key, op, ...details });
+  }
   const lastSeq = Number(await counts.lastKey());
   for (const count of await counts.list({}, 2 * added.length))
     if (isExpired(count) || count.seq <= lastSeq - MAX_COUNTS) counts.delete(count.seq);

@@ -1,14 +1,17 @@
 // Keeps the rows that the cluster lacks, or has in an older state, for example after a restore.
 //
 // Each is stored as the edit that would bring it back. Only the application sends that edit, because
-// somebody may have deleted the record on purpose. A counter is never set aside: see `upload.js`.
+// somebody may have deleted the record on purpose. Likewise, a deletion of this device is set aside
+// if its record has come back. A counter is never set aside: see `upload.js`.
 
-import { setKeyOf } from "../database.js";
-import { LISTS } from "../edits.js";
+import { rowKey, setKeyOf } from "../database.js";
+import { editIds, LISTS } from "../edits.js";
 import { isObject, isSame, literalFields, memberOf } from "../merge_patch.js";
+import { isCount } from "../queue.js";
+import { isExpired } from "./results.js";
 
 /** @import { Table } from "../database.js" */
-/** @import { StoredEntity } from "../../types.js" */
+/** @import { PendingEdit, StoredEntity } from "../../types.js" */
 
 const VERSION_FORMATS = [4, 5];
 const REPLICA_BYTES = 6;
@@ -50,6 +53,43 @@ export function setAside(table, { collection, key, value }, current) {
     version: covers(ours.version, theirs?.version) ? theirs.version : undefined,
   };
   table.put({ edit });
+}
+
+/**
+ * Removes the retained deletions whose records the copy has, and returns the last one of each record.
+ * @param {Record<string, Table>} tables
+ * @param {{ collection: string, prefix: string }} scope
+ */
+export async function takeUndoneDeletions({ counts, entities }, { collection, prefix }) {
+  /** @type {Map<string, { deletion: PendingEdit, version?: string }>} */
+  const undone = new Map();
+  for (const deletion of await counts.list()) {
+    if (isCount(deletion) || deletion.collection !== collection) continue;
+    const key = rowKey(deletion);
+    const row = key.startsWith(prefix) && (await entities.get([collection, key]));
+    if (!row) continue;
+    counts.delete(deletion.seq);
+    undone.set(key, { deletion, version: row.value.version });
+  }
+  return [...undone.values()];
+}
+
+/**
+ * Sets aside the deletions whose records a full read has brought back. Each keeps its time and its
+ * version, so it deletes nothing that others have written since.
+ * @param {Record<string, Table>} tables
+ * @param {{ collection: string, prefix: string }} scope
+ */
+export async function setAsideDeletions(tables, scope) {
+  const newId = await editIds(tables.meta);
+  for (const { deletion, version } of await takeUndoneDeletions(tables, scope)) {
+    const { seq, first_sent, ...edit } = deletion;
+    // A newer write has replaced all of a key-value, or has added a member again.
+    const isWhole = edit.collection === "kv" || edit.collection === "sets";
+    if (isExpired(deletion) || (isWhole && edit.version && !covers(edit.version, version)))
+      continue;
+    tables.setAside.put({ edit: { ...edit, id: newId() } });
+  }
 }
 
 /** @param {string} collection @param {any} ours @param {any} theirs */

@@ -21,6 +21,8 @@ import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
 /** A smaller request does not fail because of its size. */
 const MIN_BLOCKED_BYTES = 16_000;
+/** After this time without a response, the line may be down. */
+const MAX_SILENCE_MS = 10_000;
 /** The pause after a refusal grows with the size of the edits, to spare a metered link. */
 const MIN_PAUSE_MS = 2_000;
 const MAX_PAUSE_MS = 600_000;
@@ -35,6 +37,8 @@ export class Uploader {
   /** The time of the next try of the refused changes, as `performance.now()`. */
   #retryAt = 0;
   #isDelayOver = true;
+  /** The time of the last response, as `Date.now()`, which also runs while a device sleeps. */
+  #heardAt = 0;
 
   /**
    * @param {Grapevine} client
@@ -134,8 +138,10 @@ export class Uploader {
       readDue(edits, MIN_BLOCKED_BYTES),
     );
     if (first.length === 0) return;
-    // An edit that was sent cannot be joined any more, even if the request has failed.
-    if (!isOnline || requestBytes(first) >= MIN_BLOCKED_BYTES) await this.#ping();
+    // An edit that was sent cannot be joined any more, even if the request has failed. And it waits
+    // for the person if the line stays down for longer than the nodes remember edits.
+    const isSilent = !isOnline || Math.abs(Date.now() - this.#heardAt) > MAX_SILENCE_MS;
+    if (isSilent || requestBytes(first) >= MIN_BLOCKED_BYTES) await this.#ping();
     for (let results = await this.#send(); results; results = await this.#send())
       await onSent(results);
     this.#size.grow(0, false);
@@ -202,7 +208,7 @@ export class Uploader {
       );
       if (!cursor) return;
       await this.#repeat(
-        next.filter((count) => !isExpired(count)),
+        next.filter((edit) => isCount(edit) && !isExpired(edit)),
         0,
       );
       await this.#database.write(["meta"], ({ meta }) =>
@@ -246,6 +252,7 @@ export class Uploader {
 
   /** Records that the positions of the copy include all merged edits. */
   async noteDownload() {
+    this.#heardAt = Date.now();
     await this.#database.write(
       ["meta"],
       async ({ meta }) => {
@@ -307,6 +314,7 @@ export class Uploader {
     /** @type {{ now: string, results: Result[] }} */
     const { now, results } = await this.#client.request("POST", "/v1/merge", call);
     throwIfAborted(this.#signal);
+    this.#heardAt = Date.now();
     // The node has read its clock at some time between the request and the response.
     const [min, max] = [Date.now(), sent.getTime()].map((ms) => Date.parse(now) - ms);
     await this.#database.write(

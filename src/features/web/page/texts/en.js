@@ -129,7 +129,7 @@ export default {
     lost: "Somebody stored a later value, so yours was not stored.",
     gone: "It had been deleted, so your edit was not stored.",
     set_aside: "The nodes have lost this, or somebody has deleted it. You can send it again.",
-    too_old: "Your edit waited too long, and was not stored. You can send it again.",
+    too_old: "Your edit waited too long, and may have been stored already. Check before you send it again.",
     rejected: "Your edit was not accepted:",
     draft: "You were signed out before you saved this.",
     show: "Show",

@@ -130,7 +130,7 @@ export default {
     lost: "Người khác đã lưu một giá trị mới hơn. Giá trị của bạn không được lưu.",
     gone: "Mục này đã bị xóa, nên thay đổi của bạn không được lưu.",
     set_aside: "Các nút đã mất dữ liệu này, hoặc ai đó đã xóa nó. Bạn có thể gửi lại.",
-    too_old: "Thay đổi của bạn đã chờ quá lâu, nên không được lưu. Bạn có thể gửi lại.",
+    too_old: "Thay đổi của bạn đã chờ quá lâu, và có thể đã được lưu. Hãy kiểm tra trước khi gửi lại.",
     rejected: "Thay đổi của bạn không được chấp nhận:",
     draft: "Bạn đã bị đăng xuất trước khi lưu mục này.",
     show: "Xem",
