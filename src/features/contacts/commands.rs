@@ -17,7 +17,7 @@ mod writer;
 pub use command::{ContactCommand, membership_writes};
 pub use common::{ContactReply, contact_id, deleted, region, stamp};
 pub(crate) use common::{no_contact, no_photo};
-pub(crate) use groups::assign_groups_at;
+pub(crate) use groups::{assign_groups_at, former_names_since};
 pub use groups::{assign_stale_groups, hide_deleted_groups};
 pub(crate) use imports::ImportedCard;
 pub(crate) use merges::{OtherContact, no_other};

@@ -21,7 +21,7 @@ use uuid::Uuid;
 use crate::{
     commands::{
         ContactCommand, ContactReply, ContactWriter, assign_groups_at, assign_stale_groups,
-        membership_writes, stamp,
+        former_names_since, membership_writes, stamp,
     },
     grammar,
     search::{has_rows, merged_into, renamed_groups},
@@ -141,15 +141,15 @@ impl FeatureCollection for Hooks {
         let context = writer.context;
         let time = command.requested_time;
         let was_online = context.now_ms.saturating_sub(time.unix_ms()) <= MAX_ONLINE_DELAY_MS;
+        let since = if was_online {
+            time
+        } else {
+            former_names_since(time)
+        };
         ContactWriter::scope(writer, |writer| {
             let reply = writer.write(id, |edit| {
                 let (cells, reply) = command.merge(edit, context, None, |cells| {
-                    let cells = cells.cells_mut();
-                    if was_online {
-                        Ok(assign_groups_at(edit, cells, time)?)
-                    } else {
-                        Ok(assign_stale_groups(edit, cells)?)
-                    }
+                    Ok(assign_groups_at(edit, cells.cells_mut(), since)?)
                 })?;
                 Ok((cells.into_cells(), reply))
             })?;

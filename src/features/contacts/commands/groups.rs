@@ -18,8 +18,12 @@ const FORMER_NAME_LIFETIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 /// Puts the memberships that `cells` add into their groups, for a writer that may not
 /// know of recent renames.
 pub fn assign_stale_groups(edit: &Edit<'_>, cells: &mut Vec<FieldCell>) -> Result<(), StoreError> {
-    let since = edit.time.unix_ms().saturating_sub(FORMER_NAME_LIFETIME_MS);
-    assign_groups_at(edit, cells, Timestamp::from_unix_ms(since))
+    assign_groups_at(edit, cells, former_names_since(edit.time))
+}
+
+/// Returns the time of the oldest rename that a writer at `time` may not know of.
+pub(crate) fn former_names_since(time: Timestamp) -> Timestamp {
+    Timestamp::from_unix_ms(time.unix_ms().saturating_sub(FORMER_NAME_LIFETIME_MS))
 }
 
 /// Puts the memberships that `cells` add into their groups, for a writer that knows of the renames
