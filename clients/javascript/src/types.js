@@ -186,7 +186,7 @@
  * @property {boolean} [needsRow] The copy shows this patch only on a record that it has.
  * @property {string} [buildsOn] The edit has no effect without the records under this prefix.
  * @property {string} [members] The edit changes only the roles of these members of a folder.
- * @property {string} [heldBy] It is set aside with the edit of this id, which may have been applied.
+ * @property {string} [heldBy] It is set aside with this edit, which may have been applied.
  * @property {number} [mergedMs] When a node has stored it.
  */
 /** @typedef {Edit & EditDetails} PendingEdit */

@@ -98,8 +98,8 @@ impl Entity {
         changed
     }
 
-    /// Returns true if a register would drop this cell, because it has a later one. Such a cell must
-    /// merge after the cells that come with it: a clearing among them may delete the later one.
+    /// Returns true if a register would drop this cell, because it has a later one. Such a cell
+    /// must merge after those that come with it: a clearing among them may delete the later one.
     #[must_use]
     pub fn is_outranked(&self, FieldCell { field, cell }: &FieldCell) -> bool {
         field.rule() == MergeRule::Latest

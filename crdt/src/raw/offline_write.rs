@@ -2,8 +2,8 @@
 //! a causal context that names what the client had seen. The replica that receives the edit creates
 //! the dot.
 //!
-//! Law: the edit merges as if a replica had written it at that time. Its rank is above every cell of
-//! its field that the writer had seen, but not above the latest time allowed. The edit does not
+//! Law: the edit merges as if a replica had written it at that time. Its rank is above every cell
+//! of its field that the writer had seen, but not above the latest time allowed. The edit does not
 //! claim to have seen a cell that the writer had not seen. So an attribute shows one of the two and
 //! keeps the other as a conflict. A register keeps no conflicts, so an edit of a register that
 //! would lose is not written.

@@ -127,7 +127,9 @@ async fn an_edit_from_before_the_horizon_brings_nothing_back() {
     ] {
         let node = Forgetful::start();
         let (_, version) = node.merge(&edit(100, write.clone())).await;
-        let deletion = json!({ "collection": write["collection"], "key": "a", "op": "delete", "version": version });
+        let deletion = json!({
+            "collection": write["collection"], "key": "a", "op": "delete", "version": version,
+        });
         assert_eq!(node.merge(&edit(90, deletion)).await.0, "applied");
         node.raise_horizon().await;
         let mut late = edit(80, write.clone());

@@ -48,8 +48,8 @@ export async function retry(tables, change) {
 }
 
 /**
- * The person wants an edit although it may have been applied. It keeps its time, so it hides no later
- * value. But a count would count twice, so it goes alone, and a node decides whether it is too old.
+ * The person wants an edit although it may have been applied. It keeps its time, so it hides no
+ * later value. A count could count twice, so it goes alone, and stays too old if it is.
  * @template {Omit<PendingEdit, "seq">} E
  * @param {E} edit
  * @returns {E}

@@ -22,7 +22,7 @@ import { fitting, groupsOf } from "./request.js";
 const MAX_RECENT_MS = 86_400_000;
 const MAX_RECENT = 500;
 const MAX_RECENT_BYTES = 250_000;
-/** No row can tell which counts and deletions a cluster has lost. So `counts` retains both longer. */
+/** No row tells which counts and deletions a cluster has lost. So `counts` retains both longer. */
 const MAX_COUNT_AGE_MS = 30 * 86_400_000;
 const MAX_COUNTS = 100_000;
 /** The refusals that a repeat cannot change. @type {Record<string, string>} */

@@ -56,7 +56,7 @@ export function setAside(table, { collection, key, value }, current) {
 }
 
 /**
- * Removes the retained deletions whose records the copy has, and returns the last one of each record.
+ * Removes the retained deletions whose records the copy has, and returns the last of each.
  * @param {Record<string, Table>} tables
  * @param {{ collection: string, prefix: string }} scope
  */
