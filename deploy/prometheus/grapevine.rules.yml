@@ -50,6 +50,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reaches too few hubs to forget silent members; run `grapevine cluster forget`"
+      - alert: GrapevineMemberAbsent
+        expr: max by (job, peer) (grapevine_peer_absent{hold="active"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is absent; the cluster keeps its deletions for it while it has space"
+      - alert: GrapevineHoldEnded
+        expr: max by (job, peer) (grapevine_peer_absent{hold="ended"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is absent, and the cluster had no space to keep its deletions for it"
       - alert: GrapevineEvicted
         expr: grapevine_evicted == 1
         for: 15m

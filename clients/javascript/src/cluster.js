@@ -26,9 +26,9 @@ export class Cluster {
   /**
    * Waits until all members have the writes that were made before the call, for at most `wait`
    * seconds (10 by default, up to 60). A member that is not alive cannot be compared: then
-   * `converged` is false, unless `live` is set.
+   * `converged` is false, unless `live` is set. It does not wait for `absent` members.
    * @param {{ wait?: number, live?: boolean, signal?: AbortSignal }} [options]
-   * @returns {Promise<{ converged: boolean, disagreeing: Member[], uncompared: Member[] }>}
+   * @returns {Promise<{ converged: boolean, disagreeing: Member[], uncompared: Member[], absent: Member[] }>}
    */
   async converged({ wait = 10, live, signal } = {}) {
     const query = { wait: `${Math.round(wait * 1_000)}ms`, live };
@@ -39,12 +39,13 @@ export class Cluster {
       converged,
       disagreeing = [],
       uncompared,
+      absent = [],
     } = await result.catch((error) => {
       if (error instanceof GrapevineError && error.kind === "not-converged")
         return /** @type {Awaited<typeof result>} */ (/** @type {unknown} */ (error.problem));
       throw error;
     });
-    return { converged, disagreeing, uncompared };
+    return { converged, disagreeing, uncompared, absent };
   }
   /**
    * Creates the string with which a machine joins.

@@ -267,7 +267,7 @@ test("convergence names the members that could not be compared", async (t) => {
   const pair = await Cluster.start(2);
   t.after(() => pair.close());
   const { cluster: members } = new Grapevine({ nodes: pair.nodes[0].url });
-  assert.deepEqual(await members.converged({ wait: 20 }), { converged: true, disagreeing: [], uncompared: [] });
+  assert.deepEqual(await members.converged({ wait: 20 }), { converged: true, disagreeing: [], uncompared: [], absent: [] });
   await pair.nodes[1].kill();
   await until(async () => (await members.status()).members.some(({ alive }) => !alive), "the node is alone");
   for (const live of [false, true]) {

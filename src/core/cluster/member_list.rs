@@ -241,9 +241,10 @@ impl MemberList {
     /// Returns the last contacts of the absent members for which deletions are held, the earliest
     /// first. A sharded cluster holds none.
     #[must_use]
-    pub fn holds(&self, list: &MemberListSnapshot) -> BTreeSet<(u64, ReplicaId)> {
-        let absent = list.absent.iter();
-        let held = absent.filter(|(_, absence)| absence.is_held && !self.has_layout());
+    pub fn holds(&self, absent: &BTreeMap<ReplicaId, Absence>) -> BTreeSet<(u64, ReplicaId)> {
+        let held = absent
+            .iter()
+            .filter(|(_, absence)| absence.is_held && !self.has_layout());
         held.map(|(replica, absence)| (absence.last_contact_ms, *replica))
             .collect()
     }

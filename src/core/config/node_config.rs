@@ -148,7 +148,7 @@ settings! {
     ["Replication"]
     /// Largest allowed difference between the clocks of two nodes
     max_clock_skew_ms: u64 = 60_000, "MS", number(1_000..=3_600_000, "milliseconds");
-    /// How long a member may be silent, while this hub reaches most hubs, before it is forgotten
+    /// How long a member may be silent, while this hub reaches most hubs, before it is absent
     max_offline_s: u64 = 2_592_000, "S", number(10..=315_360_000, "seconds");
     /// Number of replicas that make a write durable before the response, if the request names none
     write_concern: WriteConcern = 1, "REPLICAS", write_concern();

@@ -83,6 +83,13 @@ impl IdempotencyKeys {
             .all(|usage| usage.requests == 0)
     }
 
+    /// Returns the size of the records of all users' offline counts. Only their age frees them.
+    pub fn user_offline_bytes(&self) -> u64 {
+        let state = lock(&self.state);
+        let usage = state.usage.get(&RecordPool::USER_OFFLINE);
+        usage.map_or(0, |usage| usage.bytes)
+    }
+
     /// Returns the number of corrections that this node has written since its start.
     pub fn corrections(&self) -> u64 {
         lock(&self.state).corrections

@@ -280,7 +280,7 @@ impl NodeCore {
         add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
         start_workers(&node, &cluster, metrics);
-        node.spawn_worker(IdempotencyWorker::new(&service, node.driver.gc.stable()));
+        node.spawn_worker(IdempotencyWorker::new(&node, &service));
         node.spawn_worker(DeletionSpaceWorker::new(
             &service,
             tombstone_retention(&node.config),

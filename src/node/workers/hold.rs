@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use grapevine_crdt::raw::{Entity, MAX_DELETED_TALLIES, PnCounterView};
 use grapevine_model::{Collection, Cut, EntityId, ExpiryRow, GarbageKind, PartitionId};
 use grapevine_platform::disk_space;
-use grapevine_service::{Allowances, Service};
+use grapevine_service::{Allowances, QuotaLimits, Service};
 use grapevine_store::{Store, StoreError, visit_deletions};
 use grapevine_util::clock::WallClock;
 use tokio::{sync::Mutex, time::Instant};
@@ -70,18 +70,23 @@ struct Totals {
     is_in_the_way: bool,
 }
 
+/// Returns how much of an allowance may be in use during a hold. The members of a shared folder are
+/// refused at half of it, and garbage collection needs some time.
+const fn within_allowance(bytes: u64) -> u64 {
+    bytes / 8 * 3
+}
+
 impl Totals {
     /// Adds an entity with `bytes` of deletions, of which `held_bytes` stay only for the hold.
     fn add(&mut self, id: &EntityId, bytes: u64, held_bytes: u64) {
         self.held_bytes += held_bytes;
         self.is_in_the_way |= held_bytes > 0 && bytes >= MAX_ITEM_BYTES;
-        // The members of a shared folder are refused at half of an allowance. Above `max_bytes`,
-        // the cluster would shorten `remember_deletions_s`. The hold ends well before both.
         let prefixes = self.allowances.for_entity(id);
         let mut limits: Vec<_> = prefixes
-            .map(|(prefix, allowance)| (Some(prefix), allowance / 8 * 3))
+            .map(|(prefix, allowance)| (Some(prefix), within_allowance(allowance)))
             .collect();
         if limits.is_empty() {
+            // Above `max_bytes`, the cluster would shorten `remember_deletions_s`.
             limits.push((None, self.max_bytes - self.max_bytes / SPACE_PARTS));
         }
         for (prefix, limit) in limits {
@@ -154,12 +159,15 @@ impl HoldWorker {
     async fn measure(&self, due: &Arc<Cut>, limit: u64) -> Result<Option<u64>, StoreError> {
         let retention = tombstone_retention(&self.node.config);
         let horizon = self.node.checkpoints.horizon()?;
+        let limits = QuotaLimits::from(&self.node.config).for_prefix(None);
+        let record_bytes = self.service.idempotency.user_offline_bytes();
         let mut totals = Totals {
             allowances: self.service.quota_usage.quotas.allowances().await?,
             max_bytes: retention.max_bytes,
             held_bytes: 0,
             pools: BTreeMap::new(),
-            is_in_the_way: false,
+            is_in_the_way: limits
+                .is_some_and(|limits| record_bytes >= within_allowance(limits.max_record_bytes())),
         };
         let now_ms = self.node.store.confirmed_clock().unix_ms();
         let forgotten_ms = retention.checkpoints.valid_from_ms(now_ms);

@@ -11,6 +11,7 @@ use tokio::{
 };
 
 use super::worker::Worker;
+use crate::context::NodeContext;
 
 /// The least pause between two rounds.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
@@ -23,6 +24,7 @@ const CLOCK_PERIOD: Duration = Duration::from_secs(1);
 
 /// The loop that corrects counters and deletes old idempotency records.
 pub(crate) struct IdempotencyWorker {
+    node: Arc<NodeContext>,
     service: Arc<Service>,
     schedule: Mutex<Schedule>,
 }
@@ -35,12 +37,13 @@ struct Schedule {
 }
 
 impl IdempotencyWorker {
-    pub(crate) fn new(service: &Arc<Service>, stable: watch::Receiver<StableVectors>) -> Self {
+    pub(crate) fn new(node: &Arc<NodeContext>, service: &Arc<Service>) -> Self {
         Self {
+            node: Arc::clone(node),
             service: Arc::clone(service),
             schedule: Mutex::new(Schedule {
                 commits: service.local.store.changes(),
-                stable,
+                stable: node.driver.gc.stable(),
                 pause: MIN_PAUSE,
                 due_ms: Some(0),
             }),
@@ -78,7 +81,18 @@ impl Worker for IdempotencyWorker {
         // A round that fails is repeated after this pause.
         schedule.pause = self.period() * PAUSE_FACTOR;
         schedule.due_ms = Some(0);
-        let stable = schedule.stable.borrow().clone();
+        // An absent member may have counted a request too. Only its record here can show that, so
+        // during a hold no record counts as stable.
+        let stable = if self
+            .node
+            .member_list
+            .holds(&self.node.known().absent)
+            .is_empty()
+        {
+            schedule.stable.borrow().clone()
+        } else {
+            StableVectors::default()
+        };
         let now_ms = self.now_ms();
         let keys: &Arc<IdempotencyKeys> = &self.service.idempotency;
         let (elapsed, due_ms) = keys

@@ -70,6 +70,12 @@ impl QuotaLimits {
         self.deletions
     }
 
+    /// Returns the allowance for idempotency records.
+    #[must_use]
+    pub const fn max_record_bytes(self) -> u64 {
+        self.records
+    }
+
     /// Returns the size of stored and deleted data at which a prefix is exhausted.
     #[must_use]
     pub const fn max_total_bytes(self) -> u64 {

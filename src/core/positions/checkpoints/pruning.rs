@@ -84,7 +84,8 @@ impl Checkpoints {
         let member_list = MemberList::new(self.store.clone());
         let list = member_list.read()?;
         let (plan, before) = self.plan(&view, &list).await?;
-        let Some((held, (_, first))) = plan.held.zip(member_list.holds(&list).pop_first()) else {
+        let Some((held, (_, first))) = plan.held.zip(member_list.holds(&list.absent).pop_first())
+        else {
             return Ok(());
         };
         if let Some(horizon) = held.harmless
@@ -120,7 +121,9 @@ impl Checkpoints {
         });
         let members: BTreeSet<_> = members.into_iter().map(Origin::from).collect();
         // A scoped leaf has a horizon of its own, and no member rejoins from it.
-        let holds = MemberList::new(self.store.clone()).holds(list).into_iter();
+        let holds = MemberList::new(self.store.clone())
+            .holds(&list.absent)
+            .into_iter();
         let holds: BTreeSet<u64> = holds.filter(|_| !is_scoped).map(|(ms, _)| ms).collect();
         let retention = self.effective_retention(&view.state);
         let now_ms = self.clock.unix_ms();

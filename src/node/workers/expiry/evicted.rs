@@ -45,7 +45,7 @@ impl EvictedMembers {
             list.absent.contains_key(replica)
                 || absences.any(|absence| absence.member.has_incarnation(*replica))
         };
-        let holds = member_list.holds(&list).into_iter();
+        let holds = member_list.holds(&list.absent).into_iter();
         Ok(Some(Self {
             since,
             writers: ended.map(Origin::from).collect(),

@@ -287,6 +287,7 @@ export default {
     state: "State",
     alive: "running",
     silent: "away",
+    absent: "absent for long",
     conditions: {
       stopping: "stopping",
       catching_up: "catching up",
@@ -346,7 +347,7 @@ export default {
     clockFault: "The clock of this node is wrong",
     forget: "Forget",
     confirmForget: (/** @type {string} */ name) => `Forget ${name}?`,
-    confirmForgetHelp: "Do this if the node will not come back. If it does, it joins again and keeps its edits.",
+    confirmForgetHelp: "Do this if the node will not come back. If it does, it joins again and keeps its edits. If you have a file with its last changes, import that first.",
   },
   layout: {
     title: "Partitions",

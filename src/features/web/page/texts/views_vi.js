@@ -283,6 +283,7 @@ export default {
     state: "Trạng thái",
     alive: "đang chạy",
     silent: "vắng mặt",
+    absent: "vắng mặt đã lâu",
     conditions: {
       stopping: "đang dừng",
       catching_up: "đang bắt kịp",
@@ -342,7 +343,7 @@ export default {
     clockFault: "Đồng hồ của nút này bị sai",
     forget: "Quên nút",
     confirmForget: (name) => `Quên nút ${name}?`,
-    confirmForgetHelp: "Hãy làm việc này nếu nút sẽ không trở lại. Nếu trở lại, nó sẽ tham gia lại và giữ các thay đổi của mình.",
+    confirmForgetHelp: "Hãy làm việc này nếu nút sẽ không trở lại. Nếu trở lại, nó sẽ tham gia lại và giữ các thay đổi của mình. Nếu bạn có tệp chứa các thay đổi cuối cùng của nút, hãy nhập tệp đó trước.",
   },
   layout: {
     title: "Phân vùng",

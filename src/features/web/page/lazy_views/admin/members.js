@@ -31,7 +31,7 @@ export function hasProblem({ alive, behind_ms, stalled, condition }) {
 
 /** Returns the state of a member in words, and the class that gives it its colour. @param {Member} member */
 export function stateOf(member) {
-  if (!member.alive) return { style: "offline", text: t.cluster.silent };
+  if (!member.alive) return { style: "offline", text: member.absence ? t.cluster.absent : t.cluster.silent };
   const conditions = /** @type {Record<string, string>} */ (t.cluster.conditions);
   return { style: hasProblem(member) ? "waiting" : "online", text: conditions[member.condition ?? ""] ?? t.cluster.alive };
 }
