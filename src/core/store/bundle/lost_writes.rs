@@ -145,13 +145,12 @@ impl LossyReset {
                 if !entity.is_visible() {
                     continue;
                 }
-                let writer = match &mut writer {
-                    Some(writer) => writer,
-                    None => {
-                        prepare_directory(store.directory(), now_ms)?;
-                        let file = BufWriter::new(File::create(&temporary)?);
-                        writer.insert(RecoveryWriter::begin(file, &header())?)
-                    }
+                let writer = if let Some(writer) = &mut writer {
+                    writer
+                } else {
+                    prepare_directory(store.directory(), now_ms)?;
+                    let file = BufWriter::new(File::create(&temporary)?);
+                    writer.insert(RecoveryWriter::begin(file, &header())?)
                 };
                 newest = newest.max(time);
                 saved.insert(id.clone());

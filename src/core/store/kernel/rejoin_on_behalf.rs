@@ -54,7 +54,7 @@ impl WriteBatch<'_> {
                 ours: &before,
             };
             let min_time = comparison.min_time(id, rewrite.time, now);
-            comparison.merge_entity(&mut entity, &mut allocator, min_time)?;
+            comparison.merge_entity(id, &mut entity, &mut allocator, min_time)?;
             if entity != stored.entity {
                 let old = PreviousRows::new(id, &stored, self);
                 state.advance(rewrite.replica, allocator.last.seq);

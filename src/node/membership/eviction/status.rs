@@ -57,7 +57,7 @@ impl EvictionStatus {
             format!(
                 "absent: {}; the cluster keeps its deletions for them while it has space; if they \
                  are lost, run `{}`",
-                name_list(&Vec::from_iter(self.held.iter().map(String::as_str))),
+                listed(&self.held),
                 forget_command(&self.held)
             )
         });
@@ -65,7 +65,7 @@ impl EvictionStatus {
             format!(
                 "absent, and the hold has ended: {}; the cluster had no space to keep its deletions \
                  for them, so a key that they have written can come back when they return",
-                name_list(&Vec::from_iter(self.unheld.iter().map(String::as_str)))
+                listed(&self.unheld)
             )
         });
         let warnings = [rejoin, overdue, unheld, held];
@@ -95,6 +95,10 @@ impl EvictionStatus {
         let help = "1 if this node was evicted and has not rejoined yet";
         out.flag("grapevine_evicted", help, self.rejoin.is_some());
     }
+}
+
+fn listed(names: &BTreeSet<String>) -> String {
+    name_list(&names.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 fn forget_command(names: &BTreeSet<String>) -> String {
