@@ -8,6 +8,7 @@ import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { Playground, until } from "./cluster.js";
 import { editCurrent, untilSynced } from "./device.js";
@@ -32,6 +33,7 @@ const REMEMBERED_DAYS = 30;
 const ABSENCES_DAYS = [2, 10, 45, 19, 100, 10, 400, 5];
 const ROUNDS = 4;
 const AT_ONCE = 6;
+const POLL_MS = 500;
 /** The collection of each key. Devices delete those that begin with "old", and create the last four. */
 const KEYS = Object.entries({
   note: "maps",
@@ -341,11 +343,25 @@ async function forEach(histories, step) {
   await Promise.all(Array.from({ length: AT_ONCE }, work));
 }
 
-/** Waits until each node has collected a deletion since its start. */
+/** The horizon rises only up to a checkpoint. Another node accepts a position once that exists. */
+async function untilCheckpoints() {
+  /** @type {(node: number, since?: string) => Promise<import("../src/api.js").ChangesPage>} */
+  const read = (node, since) => admin(node % 3).request("GET", "/v1/changes", { query: { prefix: "garbage", since } });
+  for (const node of [0, 1, 2]) {
+    const { token } = await read(node);
+    await until(() => read(node + 1, token).catch(() => undefined), "the node has written a checkpoint", 60);
+  }
+}
+
+/** Waits until the horizon has passed all deletions, and each node has collected them. */
 async function untilCollected() {
   for (const url of cluster.urls) {
-    const hasCollected = async () =>
-      /^grapevine_collection_cells_total\S*tombstone\S* [1-9]/m.test(await (await fetch(`${url}/metrics`)).text());
+    const hasCollected = async () => {
+      await setTimeout(POLL_MS);
+      const metrics = await (await fetch(`${url}/metrics`)).text();
+      if (process.env.DEBUG) console.error(metrics.match(/^grapevine_collection_(rem|gar).*/gm)?.join(" "));
+      return metrics.match(/^grapevine_collection_(remembered|garbage)_entities 0\.0$/gm)?.length === 2;
+    };
     await until(hasCollected, "the node collects garbage", 200);
   }
 }
@@ -377,8 +393,7 @@ test("edits of any age merge as in a model without timers", { skip: !library && 
       await admin().kv.delete("garbage");
       await cluster.heal();
       await cluster.restart();
-      // A position needs a checkpoint, up to which the horizon can then rise.
-      for (const node of [0, 1, 2]) await admin(node).request("GET", "/v1/changes", { query: { prefix: "garbage" } });
+      await untilCheckpoints();
     }
     // Only the devices live through these days. The clock of the nodes then jumps to their end.
     for (let round = 1; round <= ROUNDS; round++) {

@@ -174,6 +174,23 @@ test("an old repeat holds back only its batch and the edits that need its creati
   assert.deepEqual([await pending(), (await direct.counters.get(`${prefix}cards`)).value], [[["cards", 1, "too_old", true]], 0]);
 });
 
+test("the retry of old repeats hides no value that the same device has stored since", async () => {
+  const key = uuid();
+  link.set("partitioned");
+  const copy = await open({ name: key, prefix: key, collections: ["kv"] });
+  for (const text of ["first", "second", "last"]) {
+    await copy.edit({ collection: "kv", key, op: "put", text });
+    if (text === "last") break;
+    const sentMs = Date.now() - 31 * DAY_MS;
+    await changeEdits(copy, key, () => ({ state: "sent", at: new Date(sentMs).toISOString(), first_sent: sentMs }));
+  }
+  link.set("open");
+  await copy.sync();
+  for (const change of await copy.pending()) await copy.retry(change);
+  await copy.sync();
+  assert.deepEqual([await (await direct.kv.get(key))?.text(), await refusals(copy)], ["last", ["lost"]]);
+});
+
 test("the edits of 0.7.0 have their own time as their age if it has sent them, and its refusals stay", async () => {
   const read = await direct.contacts.put("cy", { name: "Cy" });
   link.set("partitioned");

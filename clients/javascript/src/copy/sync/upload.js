@@ -272,7 +272,8 @@ export class Uploader {
   async #mergeAfter(recent, request) {
     const lastIds = new Map(recent.map((edit) => [entityOf(edit), edit.id]));
     const chained = request.map((edit) => {
-      const follows = isCount(edit) ? undefined : lastIds.get(entityOf(edit));
+      const last = isCount(edit) ? undefined : lastIds.get(entityOf(edit));
+      const follows = last && isNewer(last, edit) ? undefined : last;
       if (follows) lastIds.set(entityOf(edit), edit.id);
       return { ...edit, follows };
     });
@@ -282,7 +283,10 @@ export class Uploader {
     let missing = splitLinked([...recent, ...behind])
       .filter((linked) => behind.includes(linked[linked.length - 1]))
       .flat()
-      .filter((edit) => !behind.includes(edit));
+      .filter((edit) => !behind.includes(edit))
+      .filter(
+        (edit) => !behind.some((old) => entityOf(old) === entityOf(edit) && isNewer(edit.id, old)),
+      );
     const all = [...missing, ...behind];
     if (missing.length && fitting(groupsOf(all), INITIAL_BYTES).length < all.length) {
       // A needless conflict is better than a stall.
@@ -328,6 +332,14 @@ export class Uploader {
     return attempts > 1 ? results.map((result) => ({ ...result, isRepeat: true })) : results;
   }
 }
+
+/**
+ * True if the copy has made the edit `id` after `edit`, which was set aside then. In a request, it
+ * must not come first: a node lets each edit replace the earlier ones.
+ * @param {string} id
+ * @param {PendingEdit} edit
+ */
+const isNewer = (id, edit) => id > edit.id && id.slice(0, 24) === edit.id.slice(0, 24);
 
 /** True if a node will never accept the request. @param {unknown} error */
 function isRefusal(error) {
