@@ -34,6 +34,8 @@ const ABSENCES_DAYS = [2, 10, 45, 19, 100, 10, 400, 5];
 const ROUNDS = 4;
 const AT_ONCE = 6;
 const POLL_MS = 500;
+/** A node writes its first checkpoint about 10 s after its start. */
+const FIRST_CHECKPOINT_MS = 25_000;
 /** The collection of each key. Devices delete those that begin with "old", and create the last four. */
 const KEYS = Object.entries({
   note: "maps",
@@ -343,24 +345,21 @@ async function forEach(histories, step) {
   await Promise.all(Array.from({ length: AT_ONCE }, work));
 }
 
-/** The horizon rises only up to a checkpoint. Another node accepts a position once that exists. */
-async function untilCheckpoints() {
-  /** @type {(node: number, since?: string) => Promise<import("../src/api.js").ChangesPage>} */
-  const read = (node, since) => admin(node % 3).request("GET", "/v1/changes", { query: { prefix: "garbage", since } });
-  for (const node of [0, 1, 2]) {
-    const { token } = await read(node);
-    await until(() => read(node + 1, token).catch(() => undefined), "the node has written a checkpoint", 60);
-  }
+/** Returns how many entities of a node have deletions that are remembered, or due for collection. @param {string} url */
+async function countDeletions(url) {
+  const metrics = await (await fetch(`${url}/metrics`)).text();
+  const read = (/** @type {string} */ name) =>
+    Number(metrics.split(`\ngrapevine_collection_${name}_entities `)[1].split("\n")[0]);
+  return { remembered: read("remembered"), due: read("garbage") };
 }
 
-/** Waits until the horizon has passed all deletions, and each node has collected them. */
-async function untilCollected() {
-  for (const url of cluster.urls) {
+/** Waits until the horizon has risen, and each node has collected garbage. @param {{ remembered: number }[]} before */
+async function untilCollected(before) {
+  for (const [node, url] of cluster.urls.entries()) {
     const hasCollected = async () => {
       await setTimeout(POLL_MS);
-      const metrics = await (await fetch(`${url}/metrics`)).text();
-      if (process.env.DEBUG) console.error(metrics.match(/^grapevine_collection_(rem|gar).*/gm)?.join(" "));
-      return metrics.match(/^grapevine_collection_(remembered|garbage)_entities 0\.0$/gm)?.length === 2;
+      const { remembered, due } = await countDeletions(url);
+      return remembered < before[node].remembered && due === 0;
     };
     await until(hasCollected, "the node collects garbage", 200);
   }
@@ -393,20 +392,22 @@ test("edits of any age merge as in a model without timers", { skip: !library && 
       await admin().kv.delete("garbage");
       await cluster.heal();
       await cluster.restart();
-      await untilCheckpoints();
+      // The horizon rises only up to a checkpoint, and no request shows whether a node has written one.
+      await setTimeout(FIRST_CHECKPOINT_MS);
     }
     // Only the devices live through these days. The clock of the nodes then jumps to their end.
     for (let round = 1; round <= ROUNDS; round++) {
       offsetMs = (today + (days * round) / (ROUNDS + 1)) * DAY_MS;
       await forEach(histories, (history) => history.work());
     }
+    const deletions = await Promise.all(cluster.urls.map(countDeletions));
     today += days;
     setClocks(today);
     await until(async () => {
       const { now } = await admin().request("POST", "/v1/merge", { json: { now: Date.now(), edits: [] } });
       return Date.now() - Date.parse(now) < DAY_MS;
     }, "the nodes have the new time");
-    if (isLong) await untilCollected();
+    if (isLong) await untilCollected(deletions);
     await forEach(histories, (history) => history.visit());
     await cluster.heal();
   }
