@@ -136,6 +136,8 @@ pub struct PrunePlan {
     pub obsolete: Vec<EntityId>,
     /// The new horizon, if the remaining checkpoints raise it.
     pub horizon: Option<Horizon>,
+    /// A checkpoint that becomes obsolete when `horizon` is stored.
+    pub basis: Option<EntityId>,
     /// Set instead of `horizon` while that stands still for absent members.
     pub held: Option<HeldHorizon>,
     /// The time at which the next checkpoint becomes old.
@@ -181,6 +183,7 @@ impl PrunePlan {
         let mut plan = Self::default();
         let mut firsts = Vec::new();
         let mut is_old = false;
+        let mut newest_ended = None;
         for (origin, entries) in &incarnations {
             let times: Vec<CheckpointKey> = entries.iter().map(|(_, key)| *key).collect();
             let old_ms = times.iter().flat_map(|key| retention.old_from_ms(*key));
@@ -196,15 +199,20 @@ impl PrunePlan {
                 plan.obsolete.extend(ids);
             }
             let Some((first, key)) = needed.first() else {
+                newest_ended = newest_ended.max(entries.last().map(|(id, key)| (key.unix_ms, id)));
                 continue;
             };
             is_old |= has_expired(key);
             firsts.push(first);
         }
+        // If all nodes were off for long, only ended incarnations have old checkpoints. The newest
+        // of these stays until the horizon has risen to it.
+        let basis = newest_ended.filter(|_| !is_old).map(|(_, id)| id);
+        firsts.extend(basis);
         // The new horizon has the writes that the oldest needed checkpoints of all incarnations
         // share. At least one of these must be older than the TTL of positions. Otherwise the
         // horizon could cover recent deletions.
-        if is_old && all_reported {
+        if (is_old || basis.is_some()) && all_reported {
             plan.horizon = raised_horizon(rows, (ours, before), &firsts);
             if let Some(earliest) = anchors.first() {
                 let harmless = earliest.and_then(|[anchor, _]| {
@@ -219,6 +227,10 @@ impl PrunePlan {
                     plan.obsolete.push(id);
                 }
             }
+        }
+        if !all_reported || plan.horizon.is_some() || plan.held.is_some() {
+            plan.obsolete.retain(|id| Some(id) != basis);
+            plan.basis = basis.cloned();
         }
         Ok(plan)
     }

@@ -107,6 +107,9 @@ impl World {
                     Change::Horizon(Arc::new(raised.part(replica))),
                 );
             }
+            if let Some(id) = due.basis {
+                self.write(number, id, Change::Forget);
+            }
         }
     }
 

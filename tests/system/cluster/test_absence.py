@@ -1,6 +1,7 @@
 """Members that are away for longer than deletions are remembered, as real processes."""
 
 import re
+import time
 import uuid
 import zlib
 from datetime import datetime
@@ -67,7 +68,7 @@ def write_many(node, operation, keys):
 
 def wait_for_a_clean_up(hub):
     """Returns when the hub has removed a value that expires now, so it has also done all else."""
-    hub.call("PUT", f"/v1/kv/{uuid.uuid4()}?ttl=1ms", "a value of a length that no other has")
+    hub.call("PUT", f"/v1/kv/{uuid.uuid4()}?ttl=1ms", "1")
     before = hub.call("GET", "/v1/changes?limit=1000").json()["token"]
     retry("the clean-up", lambda: hub.changes(before)[0], 240)
 
@@ -233,10 +234,8 @@ def test_commands_find_an_absent_member_by_its_name(start_hub, start_leaf):
     hub.stop()
     hub.start(env=ENVIRONMENT)
     [north] = [member for member in hub.status()["members"] if member["name"] == "north"]
-    silent_s = datetime.now().timestamp() - datetime.fromisoformat(
-        north["absence"]["last_contact"]
-    ).timestamp()
-    assert 10 <= silent_s < 120
+    last_contact = datetime.fromisoformat(north["absence"]["last_contact"])
+    assert 10 <= time.time() - last_contact.timestamp() < 120
     assert north["scope"]["write"] == ["north/"]
     assert "is not connected" in hub.run("cluster", "close", "north", "--yes", code=1)
     hub.run("cluster", "scope", "north", "--read", "prices/")

@@ -61,6 +61,7 @@ impl Checkpoints {
             && self.scoped_leaves_have(&horizon.cut, &view.state, &list)
         {
             self.raise(&view.snapshot, &before, &horizon).await?;
+            self.remove(Vec::from_iter(plan.basis)).await?;
         }
         Ok(())
     }

@@ -129,9 +129,8 @@ class Transport:
         return dict((await self.send(method, url, **options)).json())
 
     async def post_once(self, url: str, key: str | None = None, **options: Any) -> Json:
-        return await self.json(
-            "POST", url, headers={"Idempotency-Key": key or f"retry-{uuid4()}"}, **options
-        )
+        headers = {"Idempotency-Key": key or f"retry-{uuid4()}"}
+        return await self.json("POST", url, headers=headers, **options)
 
     async def if_found(self, method: str, url: str, **options: Any) -> httpx.Response | None:
         try:

@@ -128,7 +128,8 @@ class Transport:
         return dict((self.send(method, url, **options)).json())
 
     def post_once(self, url: str, key: str | None = None, **options: Any) -> Json:
-        return self.json("POST", url, headers={"Idempotency-Key": key or f"retry-{uuid4()}"}, **options)
+        headers = {"Idempotency-Key": key or f"retry-{uuid4()}"}
+        return self.json("POST", url, headers=headers, **options)
 
     def if_found(self, method: str, url: str, **options: Any) -> httpx.Response | None:
         try:

@@ -347,7 +347,8 @@ export default {
     clockFault: "The clock of this node is wrong",
     forget: "Forget",
     confirmForget: (/** @type {string} */ name) => `Forget ${name}?`,
-    confirmForgetHelp: "Do this if the node will not come back. If it does, it joins again and keeps its edits. If you have a file with its last changes, import that first.",
+    confirmForgetHelp:
+      "Do this if the node will not come back. If it does, it joins again and keeps its edits. If you have a file with its last changes, import that first.",
   },
   layout: {
     title: "Partitions",

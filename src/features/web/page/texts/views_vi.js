@@ -343,7 +343,8 @@ export default {
     clockFault: "Đồng hồ của nút này bị sai",
     forget: "Quên nút",
     confirmForget: (name) => `Quên nút ${name}?`,
-    confirmForgetHelp: "Hãy làm việc này nếu nút sẽ không trở lại. Nếu trở lại, nó sẽ tham gia lại và giữ các thay đổi của mình. Nếu bạn có tệp chứa các thay đổi cuối cùng của nút, hãy nhập tệp đó trước.",
+    confirmForgetHelp:
+      "Hãy làm việc này nếu nút sẽ không trở lại. Nếu trở lại, nó sẽ tham gia lại và giữ các thay đổi của mình. Nếu bạn có tệp chứa các thay đổi cuối cùng của nút, hãy nhập tệp đó trước.",
   },
   layout: {
     title: "Phân vùng",
