@@ -68,7 +68,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": true, "lag": null, "last_heard_ms": 40,
         "clock_offset_ms": -12, "route": "direct", "via": [], "received_bytes": 0, "sent_bytes": 0,
         "missing": null, "remaining_ms": null, "stalled": false, "condition": null,
-        "leaf": false, "scope": null, "ephemeral": false, "behind_ms": null,
+        "leaf": false, "scope": null, "ephemeral": false, "absence": null, "behind_ms": null,
         "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][0], alpha);
@@ -77,7 +77,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": false, "lag": 3, "last_heard_ms": null,
         "clock_offset_ms": null, "route": "relayed", "via": ["home", "port"], "received_bytes": 10,
         "sent_bytes": 20, "missing": 30, "remaining_ms": 4_000, "stalled": true, "condition": null,
-        "leaf": false, "scope": null, "ephemeral": false, "behind_ms": 200_000,
+        "leaf": false, "scope": null, "ephemeral": false, "absence": null, "behind_ms": 200_000,
         "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][1], beta);

@@ -141,6 +141,7 @@ export type RecoveryOutcome =
 export type Route = "local" | "direct" | "relayed" | "bundle" | "unreachable";
 
 export interface Schemas {
+  Absence: Absence;
   AccessRight: AccessRight;
   AcquireBody: AcquireBody;
   AddBody: AddBody;
@@ -317,6 +318,19 @@ export interface Schemas {
   WritePrefixesBody: WritePrefixesBody;
   WritePrefixesReport: WritePrefixesReport;
   WriteResult: WriteResult;
+}
+/**
+ * The state of an absent member.
+ */
+export interface Absence {
+  /**
+   * True while the cluster keeps all deletions for it. False once they took too much space.
+   */
+  held: boolean;
+  /**
+   * The time of its last contact (RFC 3339).
+   */
+  last_contact: string;
 }
 /**
  * A role for a part of the data.
@@ -1287,6 +1301,10 @@ export interface ContactsSummary {
  * The response if the members agree.
  */
 export interface Converged {
+  /**
+   * The absent members. No request waits for them, although they may have unsent writes.
+   */
+  absent: Member[];
   /**
    * Always true.
    */
@@ -2315,6 +2333,7 @@ export interface MapPage {
  * A member of the cluster.
  */
 export interface Member {
+  absence: Absence | null;
   /**
    * True if it has the same data as the responding node, by digest. With a layout, only the
    * partitions that both have count.

@@ -213,6 +213,10 @@ async fn a_site_that_imports_nothing_is_evicted_and_rejoins_with_its_edits() {
         assert!(began.elapsed() < MAX_OFFLINE * 6, "the ship is not evicted");
         days.tick().await;
     }
+    // The hold ends when an operator gives the ship up.
+    let (absent, _) = home.cluster().absent_members().await.remove(0);
+    assert!(holds(&home, &edited) && holds(&home, &deleted));
+    assert_eq!(home.cluster().forget(absent.replica).await, Ok(()));
     eventually("the collection", async || {
         (!holds(&home, &edited) && !holds(&home, &deleted)).then_some(())
     })
@@ -247,7 +251,7 @@ async fn a_site_that_imports_nothing_is_evicted_and_rejoins_with_its_edits() {
         assert_eq!(again["changes"], 0);
     }
     for node in [&home, &ship] {
-        assert_eq!(contacts(node).await, [" Navy", "Cy -"]);
+        assert_eq!(contacts(node).await, ["Ada Navy", "Cy -"]);
         assert_eq!(names(node).await, ["home", "ship"]);
     }
     close(vec![home, ship]).await;

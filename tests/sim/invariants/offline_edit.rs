@@ -4,7 +4,7 @@
 //! changes nothing. An edit from before the horizon brings back no key-value and no contact.
 
 use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, Rank, SINGLE_VALUE_PREFIX, Value};
-use grapevine_model::{Collection, DELETION_PREFIX, EditOutcome, merged};
+use grapevine_model::{Collection, DELETION_PREFIX, EditOutcome, kv::KeyValue, merged};
 
 use super::Observation;
 use crate::{clients::offline_client::DecidedEdit, world::World};
@@ -140,17 +140,19 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
 fn check_late(decided: &DecidedEdit) -> Result<(), String> {
     let incoming = &decided.incoming;
     let collection = incoming.edit.target.collection();
-    let has_lost_entity = matches!(collection, Collection::Kv | Collection::Contacts)
+    let is_late = matches!(collection, Collection::Kv | Collection::Contacts)
         && incoming.edit_time <= decided.horizon
-        && !incoming.read.seen.is_empty()
-        && !decided.entity.is_visible();
+        && !incoming.read.seen.is_empty();
+    let has_lost_entity = is_late && !decided.entity.is_visible();
     // A creation does not build on what its client had read.
     let request = FieldKey::Attribute("request".to_owned());
     let creates = decided.cells.iter().any(|cell| cell.field == request);
     if has_lost_entity && !creates && merged(&decided.entity, &decided.cells).is_visible() {
         return Err("an edit from before the horizon has brought its entity back".to_owned());
     }
-    if collection == Collection::Kv && decided.fate == EditOutcome::Gone && !has_lost_entity {
+    // The entity of a deleted key-value stays visible while it has a cancellation.
+    let has_lost_value = || is_late && KeyValue::read(&decided.entity, 0).is_none();
+    if collection == Collection::Kv && decided.fate == EditOutcome::Gone && !has_lost_value() {
         return Err("the edit waits without a reason".to_owned());
     }
     Ok(())

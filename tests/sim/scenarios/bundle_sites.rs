@@ -102,9 +102,7 @@ fn an_evicted_site_keeps_its_edit_whether_or_not_the_writer_has_collected() {
         assert!(world.carry(2, 1));
         world.converge_by_bundles();
         assert!(world.all_show(&ids[0], &[]));
-        // Only node 1 still had the other fields.
-        let fields = [("name", 1), ("note", 7)];
-        assert!(world.all_show(&ids[1], &fields[usize::from(writer == 0)..]));
+        assert!(world.all_show(&ids[1], &[("name", 1), ("note", 7)]));
     }
 }
 
@@ -123,9 +121,7 @@ fn a_returned_site_gets_a_removal_that_is_then_collected_without_its_edit() {
             assert!(!world.holds(number, &ids[0]));
         }
         world.converge_by_bundles();
-        // Only the full bundle had the other fields.
-        let fields = [("name", 1), ("note", 7)];
-        assert!(world.all_show(&ids[0], &fields[usize::from(!is_full)..]));
+        assert!(world.all_show(&ids[0], &[("name", 1), ("note", 7)]));
     }
 }
 

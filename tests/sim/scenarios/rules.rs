@@ -247,11 +247,11 @@ fn edited_below_the_frontier(fault: Option<Fault>) -> (World, EntityId) {
 
 #[test]
 fn a_push_has_to_check_the_gc_frontier() {
-    let alone = [("note", 7)];
+    let whole = [("name", 1), ("note", 7)];
     assert_needed(
         Fault::PushesBelowTheFrontier,
         edited_below_the_frontier,
-        &alone,
+        &whole,
     );
 }
 
@@ -260,6 +260,8 @@ fn a_push_has_to_check_the_gc_frontier() {
 fn rolled_back(fault: Option<Fault>) -> (World, EntityId) {
     let (mut world, id) = with_a_contact(2, fault);
     let snapshot = world.snapshot(1);
+    // A rejoin of node 1 could not bring this field back.
+    world.write_durably(0, &id, Change::Set("title", 2));
     world.write_durably(0, &id, Change::Remove);
     world.agree();
     world.roll_back(1, snapshot);
@@ -271,7 +273,7 @@ fn rolled_back(fault: Option<Fault>) -> (World, EntityId) {
 
 #[test]
 fn a_new_report_has_to_replace_the_old_one() {
-    let whole = [("name", 1), ("note", 7)];
+    let whole = [("name", 1), ("note", 7), ("title", 2)];
     assert_needed(Fault::JoinsReports, rolled_back, &whole);
 }
 
@@ -441,8 +443,8 @@ fn brought_by_the_evicted(fault: Option<Fault>) -> (World, EntityId) {
 
 #[test]
 fn bundles_of_evicted_nodes_have_to_be_refused() {
-    let alone = [("note", 7)];
-    assert_needed(Fault::ImportsFromTheEvicted, brought_by_the_evicted, &alone);
+    let whole = [("name", 1), ("note", 7)];
+    assert_needed(Fault::ImportsFromTheEvicted, brought_by_the_evicted, &whole);
 }
 
 /// Node 0 evicts node 2, and gets the reports of node 1 only through node 3. Node 1 has stored the

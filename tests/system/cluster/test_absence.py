@@ -1,6 +1,5 @@
 """Members that are away for longer than deletions are remembered, as real processes."""
 
-import re
 import time
 import uuid
 import zlib
@@ -50,11 +49,6 @@ def holds(hub):
     return {member["name"]: member["absence"]["held"] for member in members if member["absence"]}
 
 
-def metric(node, name):
-    text = node.call("GET", "/metrics").body.decode()
-    return float(re.search(rf"^{re.escape(name)} (\S+)", text, re.M)[1])
-
-
 def value(node, path):
     response = node.send("GET", f"/v1/{path}")
     return None if response.status == 404 else response.json()
@@ -68,9 +62,16 @@ def write_many(node, operation, keys):
 
 def wait_for_a_clean_up(hub):
     """Returns when the hub has removed a value that expires now, so it has also done all else."""
-    hub.call("PUT", f"/v1/kv/{uuid.uuid4()}?ttl=1ms", "1")
-    before = hub.call("GET", "/v1/changes?limit=1000").json()["token"]
-    retry("the clean-up", lambda: hub.changes(before)[0], 240)
+    size = 100_000
+
+    def is_retained():
+        metrics = hub.call("GET", "/metrics").body.decode()
+        return float(metrics.split("\ngrapevine_expired_retained_bytes ")[1].split()[0]) >= size
+
+    hub.call("PUT", "/v1/kv/expired?ttl=1ms", "1" * size)
+    # It takes a round to find the value, and another to remove it.
+    for expected in (True, False):
+        eventually(is_retained, expected, 180)
 
 
 def set_silence(hub, replicas, seconds):
@@ -133,16 +134,17 @@ def test_a_ship_and_a_clinic_merge_after_a_year_as_after_a_day(start_hub, start_
         leaf.kill()
     hub.start(env=ENVIRONMENT)
     hub.call("DELETE", f"/v1/{contact}")
-    for folder in leaves:
+    for folder, leaf in leaves.items():
         delete_later(hub, folder)
-        count_sale(hub, folder)
+        count_sale(hub.with_token(leaf.token), folder)
     hub.stop()
 
     set_silence(hub, replicas, 30 * DAY_S)
-    move_clock = restart_with_clock(hub, 31 * DAY_S)
+    restart_with_clock(hub, 31 * DAY_S)
     eventually(lambda: holds(hub), {"ship": True, "clinic": True}, 90)
     hub.call("PUT", "/v1/kv/later", "1")
-    move_clock(365 * DAY_S)
+    hub.stop()
+    restart_with_clock(hub, 365 * DAY_S)
     wait_for_a_clean_up(hub)
     assert "absent: clinic, ship" in hub.run("cluster", "status")
     assert "absent and were left out: clinic, ship" in hub.run("cluster", "wait")
@@ -182,14 +184,16 @@ def test_only_three_results_differ_after_the_hold_has_ended(start_hub, start_lea
     for path in (contact, "sets/crew", "counters/door"):
         hub.call("DELETE", f"/v1/{path}")
     eventually(lambda: holds(hub), {"ship": True})
-    assert metric(hub, 'grapevine_peer_absent{peer="ship",hold="active"}') == 1
+    metric = b'grapevine_peer_absent{peer="ship",hold="active"} 1'
+    eventually(lambda: metric in hub.call("GET", "/metrics").body, True)
 
     # These deletions take more than an eighth of `remember_deletions_mib`.
     keys = [f"bulk/{number}" for number in range(600)]
     write_many(hub, "put", keys)
     write_many(hub, "delete", keys)
     eventually(lambda: holds(hub), {"ship": False})
-    assert "the hold has ended: ship" in hub.run("cluster", "status")
+    eventually(lambda: "the hold has ended: ship" in hub.run("cluster", "status"), True)
+    eventually(lambda: value(hub, "kv/session"), None)
     wait_for_a_clean_up(hub)
     eventually(lambda: hub.status()["collection"]["remembered"], 0, 90)
 
