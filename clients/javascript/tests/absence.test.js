@@ -1,5 +1,5 @@
 // Absence changes no result (invariant 46). Three devices edit offline for up to 400 days, while three
-// nodes with default settings restart in between. The model knows only the edits and their
+// nodes with default settings restart and collect garbage. The model knows only the edits and their
 // times. SEED and HISTORIES choose other histories, which share the nodes and their clock.
 import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
@@ -8,6 +8,7 @@ import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { Playground, until } from "./cluster.js";
 import { editCurrent, untilSynced } from "./device.js";
@@ -32,6 +33,7 @@ const REMEMBERED_DAYS = 30;
 const ABSENCES_DAYS = [2, 10, 45, 19, 100, 10, 400, 5];
 const ROUNDS = 4;
 const AT_ONCE = 6;
+const POLL_MS = 500;
 /** The collection of each key. Devices delete those that begin with "old", and create the last four. */
 const KEYS = Object.entries({
   note: "maps",
@@ -341,6 +343,26 @@ async function forEach(histories, step) {
   await Promise.all(Array.from({ length: AT_ONCE }, work));
 }
 
+/** Returns how many entities of a node have deletions that are remembered, or due for collection. @param {string} url */
+async function countDeletions(url) {
+  const metrics = await (await fetch(`${url}/metrics`)).text();
+  const read = (/** @type {string} */ name) =>
+    Number(metrics.split(`\ngrapevine_collection_${name}_entities `)[1].split("\n")[0]);
+  return { remembered: read("remembered"), due: read("garbage") };
+}
+
+/** Waits until the horizon has risen, and each node has collected garbage. @param {{ remembered: number }[]} before */
+async function untilCollected(before) {
+  for (const [node, url] of cluster.urls.entries()) {
+    const hasCollected = async () => {
+      await setTimeout(POLL_MS);
+      const { remembered, due } = await countDeletions(url);
+      return remembered < before[node].remembered && due === 0;
+    };
+    await until(hasCollected, "the node collects garbage", 200);
+  }
+}
+
 test("edits of any age merge as in a model without timers", { skip: !library && "needs faketime" }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "grapevine-clock-"));
   t.after(() => rmSync(directory, { recursive: true }));
@@ -362,18 +384,29 @@ test("edits of any age merge as in a model without timers", { skip: !library && 
   await forEach(histories, (history) => history.finish(false));
   let today = 0;
   for (const days of ABSENCES_DAYS) {
-    if (days > REMEMBERED_DAYS) await cluster.restart();
+    const isLong = days > REMEMBERED_DAYS;
+    if (isLong) {
+      await admin().kv.put("garbage", "");
+      await admin().kv.delete("garbage");
+      await cluster.heal();
+      await cluster.restart();
+      // The horizon rises only up to a checkpoint. A node writes one before its first position.
+      for (const node of cluster.urls.keys()) await admin(node).request("GET", "/v1/changes", { query: { prefix: "garbage" } });
+      await cluster.heal();
+    }
     // Only the devices live through these days. The clock of the nodes then jumps to their end.
     for (let round = 1; round <= ROUNDS; round++) {
       offsetMs = (today + (days * round) / (ROUNDS + 1)) * DAY_MS;
       await forEach(histories, (history) => history.work());
     }
+    const deletions = await Promise.all(cluster.urls.map(countDeletions));
     today += days;
     setClocks(today);
     await until(async () => {
       const { now } = await admin().request("POST", "/v1/merge", { json: { now: Date.now(), edits: [] } });
       return Date.now() - Date.parse(now) < DAY_MS;
     }, "the nodes have the new time");
+    if (isLong) await untilCollected(deletions);
     await forEach(histories, (history) => history.visit());
     await cluster.heal();
   }
