@@ -3,7 +3,9 @@
 //! register with a later value ignores it. If the edit arrives again at a node that knows it, it
 //! changes nothing. An edit from before the horizon brings back no key-value and no contact.
 
-use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, Rank, SINGLE_VALUE_PREFIX, Value};
+use grapevine_crdt::raw::{
+    Cell, Dot, Entity, FieldCell, FieldKey, Rank, SINGLE_VALUE_PREFIX, Value,
+};
 use grapevine_model::{Collection, DELETION_PREFIX, EditOutcome, kv::KeyValue, merged};
 
 use super::Observation;
@@ -140,19 +142,30 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
 fn check_late(decided: &DecidedEdit) -> Result<(), String> {
     let incoming = &decided.incoming;
     let collection = incoming.edit.target.collection();
-    let is_late = matches!(collection, Collection::Kv | Collection::Contacts)
+    // The entity of a deleted key-value stays visible while it has a cancellation.
+    let exists = |entity: &Entity| {
+        if collection == Collection::Kv {
+            KeyValue::read(entity, 0).is_some()
+        } else {
+            entity.is_visible()
+        }
+    };
+    let has_lost_entity = matches!(collection, Collection::Kv | Collection::Contacts)
         && incoming.edit_time <= decided.horizon
-        && !incoming.read.seen.is_empty();
-    let has_lost_entity = is_late && !decided.entity.is_visible();
-    // A creation does not build on what its client had read.
+        && !incoming.read.seen.is_empty()
+        && !exists(&decided.entity);
+    // A creation does not build on what its client had read, and neither does a put after a
+    // deletion that the client knew.
     let request = FieldKey::Attribute("request".to_owned());
-    let creates = decided.cells.iter().any(|cell| cell.field == request);
-    if has_lost_entity && !creates && merged(&decided.entity, &decided.cells).is_visible() {
+    let register = decided
+        .entity
+        .field(&FieldKey::Register("value".to_owned()));
+    let creates = decided.cells.iter().any(|cell| cell.field == request)
+        || register.is_some_and(|deleted| was_read(decided, deleted.winner().dot));
+    if has_lost_entity && !creates && exists(&merged(&decided.entity, &decided.cells)) {
         return Err("an edit from before the horizon has brought its entity back".to_owned());
     }
-    // The entity of a deleted key-value stays visible while it has a cancellation.
-    let has_lost_value = || is_late && KeyValue::read(&decided.entity, 0).is_none();
-    if collection == Collection::Kv && decided.fate == EditOutcome::Gone && !has_lost_value() {
+    if collection == Collection::Kv && decided.fate == EditOutcome::Gone && !has_lost_entity {
         return Err("the edit waits without a reason".to_owned());
     }
     Ok(())
