@@ -189,6 +189,8 @@ test("the retry of old repeats hides no value that the same device has stored si
   for (const change of await copy.pending()) await copy.retry(change);
   await copy.sync();
   assert.deepEqual([await (await direct.kv.get(key))?.text(), await refusals(copy)], ["last", ["lost"]]);
+  // A later test reads all key-values.
+  await direct.kv.delete(key);
 });
 
 test("the edits of 0.7.0 have their own time as their age if it has sent them, and its refusals stay", async () => {
