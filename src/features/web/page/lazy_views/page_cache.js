@@ -59,6 +59,7 @@ const NESTED = [
   "../client/copy/sync/join",
   "../client/copy/sync/map_change",
   "../client/copy/sync/new_rights",
+  "../client/copy/sync/old_repeats",
   "../client/copy/sync/page_request",
   "../client/copy/sync/pending",
   "../client/copy/sync/request",
