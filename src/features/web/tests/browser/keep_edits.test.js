@@ -104,21 +104,51 @@ test("the other forms ask too, and all keep their text if a colleague deletes wh
   await context.close();
 });
 
-test("edits that were not applied are shown whole, and can be sent again, corrected or discarded", async () => {
-  const { page, context, errors } = await visit(browser, url);
-  await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
-  await context.setOffline(true);
-  await page.clock.setFixedTime(Date.now() - 31 * 86_400_000);
-  for (const name of ["Al Berg", "Bo Dahl", "Di Eng"]) {
-    await page.goto(`${url}/#/contacts/new`);
-    await field(page, "Name").fill(name);
-    await field(page, "Note").fill(`about ${name}`);
-    await click(page, "Save");
-    await page.getByRole("article").waitFor();
-  }
+/** Opens the page, and ends its network. */
+async function goOffline() {
+  const visited = await visit(browser, url);
+  await until(() => visited.page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
+  await visited.context.setOffline(true);
+  return visited;
+}
+
+/** @param {Page} page @param {string} name */
+async function createContact(page, name, phone = "") {
+  await page.goto(`${url}/#/contacts/new`);
+  await field(page, "Name").fill(name);
+  await field(page, "Note").fill(`about ${name}`);
+  await field(page, "Phone").fill(phone);
+  await click(page, "Save");
+  await page.getByRole("article").waitFor();
+}
+
+test("a contact that was typed offline a year ago arrives by itself", async () => {
+  const { page, context } = await goOffline();
+  await page.clock.setFixedTime(Date.now() - 365 * 86_400_000);
+  await createContact(page, "Eva Falk");
   await page.clock.setFixedTime(Date.now());
   await context.setOffline(false);
-  await page.locator(".told").getByText("3 edits were not saved").waitFor();
+  assert.equal((await until(() => find("falk"), "the contact is stored")).note, "about Eva Falk");
+  await context.close();
+});
+
+test("edits that were not applied are shown whole, and can be sent again, corrected or discarded", async () => {
+  const { page, context, errors } = await goOffline();
+  await createContact(page, "Al Berg");
+  await createContact(page, "Bo Dahl", "1".repeat(200));
+  await createContact(page, "Di Eng");
+  // The first request is lost. In its repeat, two of the edits were first sent a month ago.
+  const at = Date.now() - 31 * 86_400_000;
+  let requests = 0;
+  await page.route("**/v1/merge", (route) => {
+    if (requests++ === 0) return route.abort();
+    const body = route.request().postDataJSON();
+    for (const edit of body.edits) if (edit.contact?.name !== "Bo Dahl") Object.assign(edit, { at, first_sent: at });
+    return route.continue({ postData: body });
+  });
+  await context.setOffline(false);
+  await page.locator(".nav").getByText("3 edits were not saved").waitFor();
+  await page.unroute("**/v1/merge");
   await page.reload();
   await page.locator(".nav").getByText("3 edits were not saved").click();
   const card = (/** @type {string} */ name) => page.getByRole("listitem").filter({ hasText: `about ${name}` });
@@ -129,6 +159,7 @@ test("edits that were not applied are shown whole, and can be sent again, correc
   await card("Di Eng").getByRole("button", { name: "Discard" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Discard" }).click();
   await card("Bo Dahl").getByRole("link", { name: "Edit" }).click();
+  await field(page, "Phone").fill("+47 22 00 00 01");
   await field(page, "Job title").fill("Cook");
   await click(page, "Save");
   const { note, title } = await until(() => find("dahl"), "the corrected contact is stored");
