@@ -125,10 +125,10 @@ async function createContact(page, name, phone = "") {
 test("a contact that was typed offline a year ago arrives by itself", async () => {
   const { page, context } = await goOffline();
   await page.clock.setFixedTime(Date.now() - 365 * 86_400_000);
-  await createContact(page, "Eva Falk");
+  await createContact(page, "Uma Falk");
   await page.clock.setFixedTime(Date.now());
   await context.setOffline(false);
-  assert.equal((await until(() => find("falk"), "the contact is stored")).note, "about Eva Falk");
+  assert.equal((await until(() => find("falk"), "the contact is stored")).note, "about Uma Falk");
   await context.close();
 });
 
