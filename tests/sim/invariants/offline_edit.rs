@@ -145,7 +145,7 @@ fn check_late(decided: &DecidedEdit) -> Result<(), String> {
     // The entity of a deleted key-value stays visible while it has a cancellation.
     let exists = |entity: &Entity| {
         if collection == Collection::Kv {
-            KeyValue::read(entity, 0).is_some()
+            KeyValue::read(entity, decided.time.unix_ms()).is_some()
         } else {
             entity.is_visible()
         }
