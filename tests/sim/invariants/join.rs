@@ -44,10 +44,14 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, commit: &WalEntr
     let partition = id.partition();
     let mut vector: VersionVector = before.state.partition(partition).vector.clone();
     for op in commit.ops.iter().filter(|op| op.partition == partition) {
-        let cells = op.entities.iter().filter(|cells| cells.id == *id);
-        for (fence, cell) in cells.flat_map(|of| of.cells.iter().map(|cell| (&of.fence, cell))) {
-            if !vector.covers(cell.cell.dot) || matches!(op.claim, Claim::Repair | Claim::Restore) {
-                entity.merge_under(fence.as_ref(), [cell.clone()]);
+        for copy in op.entities.iter().filter(|cells| cells.id == *id) {
+            // The cells merge together, because a late put wins only with its clearing.
+            let mut cells = copy.cells.clone();
+            cells.retain(|cell| {
+                !vector.covers(cell.cell.dot) || matches!(op.claim, Claim::Repair | Claim::Restore)
+            });
+            if !cells.is_empty() {
+                entity.merge_under(copy.fence.as_ref(), cells);
             }
         }
         match &op.claim {
