@@ -65,6 +65,12 @@ fn a_long_absence_changes_no_result() {
 
 #[test]
 #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
+fn a_late_edit_is_later_than_a_deletion_that_its_client_had_read() {
+    assert_eq!(run_with(283, None).err(), None);
+}
+
+#[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn nodes_agree_and_count_right_after_the_hold_has_ended() {
     let run = |seed| heal_and_compare(&mut voyage(seed, Some(Fault::HoldsNothing)));
     assert_seeds_pass(run, "after_the_hold");

@@ -85,6 +85,7 @@ impl MergeContext<'_> {
 ///
 /// A clearing cannot do that, because it would also delete the other fields.
 pub(super) fn replacing_forgotten(
+    edit: &OfflineEdit,
     context: MergeContext<'_>,
     decide: impl FnOnce(MergeContext<'_>) -> (Mutation, EditOutcome),
 ) -> (Mutation, EditOutcome) {
@@ -103,7 +104,8 @@ pub(super) fn replacing_forgotten(
         !cell.is_marker() && forgotten.covers(cell.dot) && !has_value(key)
     };
     let mut entity = stored.clone();
-    entity.retain(|key, cell| !is_forgotten(key, cell));
+    // A tombstone that the client has read stays, because the edit must rank above it.
+    entity.retain(|key, cell| !is_forgotten(key, cell) || edit.version.covers(cell.dot));
     let (mut cells, outcome) = decide(MergeContext {
         entity: &entity,
         ..context

@@ -22,7 +22,7 @@ pub(super) fn apply(edit: &OfflineEdit, context: MergeContext<'_>) -> (Mutation,
         // key.
         return (Mutation::default(), EditOutcome::Gone);
     }
-    late_edits::replacing_forgotten(context, |context| {
+    late_edits::replacing_forgotten(edit, context, |context| {
         edit.decide(&seen(edit, context.entity, own), context)
     })
 }
