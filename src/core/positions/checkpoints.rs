@@ -16,8 +16,8 @@
 //!
 //! With a layout, a checkpoint records the known cut.
 //!
-//! Invariant: only a change to user data causes a checkpoint. A checkpoint never causes another
-//! one, so a cluster without client writes comes to rest.
+//! Invariant: only a change to user data causes a checkpoint, and rarely a client that gets a
+//! position. A checkpoint never causes another one, so a cluster without clients comes to rest.
 
 mod preimages;
 mod pruning;
@@ -25,6 +25,7 @@ mod spacing;
 mod tokens;
 
 use std::{
+    cmp::Ordering,
     collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
@@ -323,11 +324,15 @@ impl Checkpoints {
         let Ok(mut last) = self.last_checkpoint.try_lock() else {
             return;
         };
-        let period_ms = self.tombstone_retention.checkpoints.period_ms;
-        if last.incarnation != self.store.replica()
-            || view.number <= last.cut_number
-            || self.clock.unix_ms().abs_diff(last.attempted_ms) < last.spacing.scale(period_ms)
-        {
+        let retention = self.tombstone_retention.checkpoints;
+        let age_ms = self.clock.unix_ms().abs_diff(last.attempted_ms);
+        let is_due = match view.number.cmp(&last.cut_number) {
+            Ordering::Greater => age_ms >= last.spacing.scale(retention.period_ms),
+            // Once this incarnation has ended, its positions expire with its last checkpoint.
+            Ordering::Equal => age_ms >= retention.max_age_ms(),
+            Ordering::Less => false,
+        };
+        if last.incarnation != self.store.replica() || !is_due {
             return;
         }
         let written = self.write_checkpoint(&mut last, view);

@@ -122,6 +122,25 @@ async fn a_client_that_follows_causes_one_checkpoint_in_each_period() {
 }
 
 #[tokio::test]
+async fn a_position_of_a_quiet_node_outlives_its_restart() {
+    let mut cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
+    cluster.nodes[0].write("PUT", "/v1/kv/old", "v").await;
+    cluster.nodes[0].checkpoint().await;
+    cluster.advance_clock(29 * 24 * HOUR);
+    let (_, position) = changes(&cluster.nodes[0], None).await;
+    let before = checkpoint_writes(&cluster.nodes[0]);
+    cluster.advance_clock(HOUR);
+    changes(&cluster.nodes[0], Some(&position)).await;
+    assert_eq!(checkpoint_writes(&cluster.nodes[0]), before);
+
+    cluster.restart(0).await;
+    cluster.nodes[0].write("PUT", "/v1/kv/new", "v").await;
+    round_after(&cluster, 29 * 24 * HOUR).await;
+    round_after(&cluster, PERIOD).await;
+    assert_eq!(changes(&cluster.nodes[0], Some(&position)).await.0, ["new"]);
+}
+
+#[tokio::test]
 async fn a_session_token_with_a_moment_gets_its_checkpoint_at_once() {
     let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];

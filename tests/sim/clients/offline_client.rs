@@ -85,11 +85,13 @@ impl Read {
     pub(crate) fn from_entity(entity: &Entity) -> Self {
         let cells = entity.digested().map(|(_, cell)| cell);
         let dots = cells.flat_map(|cell| cell.seen.iter().chain([cell.dot]));
-        let creations = entity.attributes("/{");
+        let map = OrMapView::new(entity);
+        // A creation can still be stored after a cancellation has deleted its map.
+        let creations = entity.attributes("/{").filter(|_| map.is_created(0));
         let creation_times = creations.map(|(_, field)| field.winner().rank.time());
         Self {
             version: EntityVersion::from_entity(entity),
-            time: creation_times.fold(OrMapView::new(entity).updated(0), Ord::max),
+            time: creation_times.fold(map.updated(0), Ord::max),
             seen: dots.map(|dot| (dot.replica, dot.seq)).collect(),
         }
     }
@@ -385,6 +387,7 @@ impl World {
         let Some(position) = self.position_for(client, number) else {
             return false;
         };
+        self.renew_checkpoint(number);
         let node = &self.nodes[number];
         let since = self.offline_clients[client].since;
         let budget = DeltaBudget {

@@ -37,6 +37,7 @@ pub(crate) struct CheckpointState {
     /// The first checkpoint of this incarnation, until it is held.
     awaited: Option<EntityId>,
     last: Option<EntityId>,
+    last_ms: u64,
     /// The horizon that the node's engine knows, and the contents of its partition at that time.
     horizon: Horizon,
     change_count: u64,
@@ -145,7 +146,18 @@ impl World {
         }
     }
 
+    /// Writes a checkpoint for a position that a node has given, if its last one is old.
+    pub(crate) fn renew_checkpoint(&mut self, number: usize) {
+        if self.true_ms() >= self.nodes[number].checkpointed.last_ms + RETENTION.max_age_ms() {
+            self.write_checkpoint(number, true);
+        }
+    }
+
     pub(crate) fn publish_checkpoint(&mut self, number: usize) {
+        self.write_checkpoint(number, false);
+    }
+
+    fn write_checkpoint(&mut self, number: usize, is_renewal: bool) {
         let members: BTreeSet<ReplicaId> = self
             .members(number)
             .into_iter()
@@ -166,7 +178,7 @@ impl World {
         if is_ours && is_stored == Some(true) {
             node.checkpointed.awaited = None;
         }
-        if is_ours && is_stored != Some(false) && node.checkpointed.users == users {
+        if is_ours && is_stored != Some(false) && node.checkpointed.users == users && !is_renewal {
             return;
         }
         let activity = &mut node.checkpointed.activity;
@@ -187,6 +199,7 @@ impl World {
             checkpointed.awaited = Some(id.clone());
         }
         checkpointed.last = Some(id.clone());
+        checkpointed.last_ms = now_ms;
         checkpointed.incarnation = Some(node.incarnation);
         checkpointed.users = users;
         if self.fault != Some(Fault::OmitsPreimages) {

@@ -370,6 +370,8 @@ pub struct CheckpointRetention {
 /// A client with a position of another incarnation may receive some changes twice. They come from a
 /// period that is at most the age of the position, divided by this number.
 pub(crate) const REPEAT_DIVISOR: u64 = 100;
+/// Without changes, clients cause this many checkpoints in the time for which a position is valid.
+const MAX_AGE_DIVISOR: u64 = 120;
 
 impl CheckpointRetention {
     /// Returns the time from which positions are valid, in milliseconds since 1970-01-01T00:00:00Z.
@@ -378,10 +380,17 @@ impl CheckpointRetention {
         now_ms.saturating_sub(self.position_ttl_ms)
     }
 
+    /// Returns the greatest age of its last checkpoint at which a node gives a position. If it has
+    /// none that is so young, it writes one, also without a change.
+    #[must_use]
+    pub fn max_age_ms(self) -> u64 {
+        (2 * self.period_ms).max(self.position_ttl_ms / MAX_AGE_DIVISOR)
+    }
+
     /// Returns the times at which the age of a checkpoint changes the result of [`Self::needed`].
     #[must_use]
     pub fn old_from_ms(self, key: CheckpointKey) -> [u64; 2] {
-        [0, 2 * self.period_ms + 1].map(|ms| key.unix_ms.saturating_add(self.position_ttl_ms + ms))
+        [0, self.max_age_ms() + 1].map(|ms| key.unix_ms.saturating_add(self.position_ttl_ms + ms))
     }
 
     /// Returns the checkpoints of one incarnation that are still needed. `stored` lists its
@@ -394,7 +403,7 @@ impl CheckpointRetention {
     pub fn needed(self, stored: &[CheckpointKey], now_ms: u64, ends: bool) -> Vec<CheckpointKey> {
         let valid_from_ms = self.valid_from_ms(now_ms);
         let last_given_ms = stored.last().map_or(0, |last| last.unix_ms);
-        if ends && last_given_ms.saturating_add(2 * self.period_ms) < valid_from_ms {
+        if ends && last_given_ms.saturating_add(self.max_age_ms()) < valid_from_ms {
             return Vec::new();
         }
         let old = stored.partition_point(|stored| stored.unix_ms <= valid_from_ms);
