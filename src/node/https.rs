@@ -1,6 +1,6 @@
 //! The parts that the HTTPS clients of a node share.
 
-use std::{error::Error, iter::successors, sync::Arc};
+use std::{env, error::Error, iter::successors, sync::Arc};
 
 use grapevine_client::explain_tls_error;
 use hyper::Uri;
@@ -16,6 +16,16 @@ use rustls::{ClientConfig, RootCertStore, crypto::ring};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::either::Either;
 use tower::ServiceExt as _;
+
+/// The variables that [`Matcher::from_env`] reads.
+const PROXY_VARIABLES: [&str; 6] = [
+    "HTTPS_PROXY",
+    "https_proxy",
+    "HTTP_PROXY",
+    "http_proxy",
+    "ALL_PROXY",
+    "all_proxy",
+];
 
 pub(super) type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -57,6 +67,22 @@ fn origin(url: &Uri) -> Result<Uri, BoxError> {
     Ok(format!("{scheme}://{host}:{port}").parse()?)
 }
 
+/// Refuses the URL of a proxy whose password has a character that must be escaped. hyper would take
+/// a part of the password for the host, which goes into the log and to a DNS server.
+fn check_proxy_variables() -> Result<(), BoxError> {
+    for name in PROXY_VARIABLES {
+        let url = env::var(name).unwrap_or_default();
+        let rest = url.split_once("://").map_or(&*url, |(_, rest)| rest);
+        if let Some((credentials, _)) = rest.rsplit_once('@')
+            && credentials.contains(['/', '#', '?', '@'])
+        {
+            let advice = "write / as %2F, # as %23, ? as %3F and @ as %40";
+            return Err(format!("the password in {name} must be escaped: {advice}").into());
+        }
+    }
+    Ok(())
+}
+
 /// Connects to the host of `url`, through a proxy if `proxies` has one for it.
 pub(super) async fn open_stream(
     url: &Uri,
@@ -71,6 +97,7 @@ pub(super) async fn open_stream(
     let Some(proxy) = proxies.intercept(&origin) else {
         return Ok(Either::Left(TokioIo::new(direct.oneshot(origin).await?)));
     };
+    check_proxy_variables()?;
     // This URI has no credentials, so it can be logged.
     let proxy_url = proxy.uri();
     let mut tunnel = Tunnel::new(proxy_url.clone(), direct);

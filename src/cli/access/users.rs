@@ -68,6 +68,9 @@ enum Action {
         /// Purge each prefix of `jwt_write` and `jwt_read` that belongs to this user alone
         #[arg(long, value_name = "SUB", conflicts_with = "prefix")]
         user: Option<String>,
+        /// Also purge the folders that the owner has shared, with the records of their members
+        #[arg(long)]
+        shared: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -129,12 +132,18 @@ impl UsersArgs {
             Action::Purge {
                 prefix,
                 user,
+                shared,
                 confirmation,
             } => {
                 let subject = or_dash(prefix.as_ref().or(user.as_ref()));
                 let consequence = format!("this deletes all data of {subject} on all nodes");
                 confirmation.require(&consequence).await?;
-                output.emit(&users.purge(&PurgeBody { prefix, user }).await?, |report| {
+                let body = PurgeBody {
+                    prefix,
+                    user,
+                    shared,
+                };
+                output.emit(&users.purge(&body).await?, |report| {
                     let prefixes = report.prefixes.join(", ");
                     match report.deleted {
                         0 => format!("nothing was deleted: there is no data under {prefixes}"),

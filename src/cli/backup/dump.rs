@@ -91,6 +91,7 @@ async fn write(client: &Client, destination: &Destination) -> anyhow::Result<Cou
         "id": Uuid::now_v7().to_string(),
         "cluster": status.node.cluster,
         "node": status.node.name,
+        "replica": status.node.replica,
         "at": rfc3339(at),
     }))?;
     let raw_data = client.raw_data();

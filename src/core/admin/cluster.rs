@@ -9,9 +9,11 @@ use grapevine_api::{
 };
 use grapevine_cluster as cluster;
 use grapevine_cluster::{ClusterControl, ForgetError, GcProgress, LeaveError, MemberStatus};
-use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Seq, Timestamp};
 use grapevine_data::{Caller, ServiceError, WriteTracker};
-use grapevine_model::{Collection, EntityId, LeafId, PartitionSet, Role, WriteConcern, rfc3339};
+use grapevine_model::{
+    Collection, EntityId, LeafId, PartitionId, PartitionSet, Role, WriteConcern, rfc3339,
+};
 use grapevine_requests::{Confirmations, IdempotencyKeys, LocalNode};
 use grapevine_sharding::{Handoff, Router, count_partitions, missing_copies};
 use grapevine_util::future::BoxFuture;
@@ -58,6 +60,16 @@ pub struct ClusterAdmin {
 }
 
 impl ClusterAdmin {
+    /// Returns true if a node has ever written to this cluster as `replica`.
+    pub fn has_writer(&self, caller: &Caller, replica: ReplicaId) -> Result<bool, ServiceError> {
+        caller.rights().check_sees_cluster()?;
+        self.local.require_cluster()?;
+        // Each incarnation begins with its entry in the member list.
+        let snapshot = self.local.store.snapshot();
+        let members = snapshot.state().partition(PartitionId::member_list());
+        Ok(members.vector.get(replica) > Seq::ZERO)
+    }
+
     /// Returns the state of the cluster. A user gets only the addresses for failover.
     pub async fn status(&self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
         caller.rights().check_not_public()?;

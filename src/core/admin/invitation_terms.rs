@@ -7,7 +7,7 @@ use grapevine_cluster::{
 };
 use grapevine_config::{parse_name, parse_seed};
 use grapevine_data::{ServiceError, to_api};
-use grapevine_model::{InvalidGrant, Role, ScopePrefixes};
+use grapevine_model::{AmbiguousPrefix, InvalidGrant, Role, ScopePrefixes};
 use grapevine_secret::NodeKind;
 use grapevine_util::network::is_loopback;
 
@@ -75,7 +75,7 @@ pub(super) fn read_terms(
             "leaf with `read` or `write`; a hub has all data",
         ));
     }
-    let scope = read_prefixes(draft.read.clone(), draft.write.clone())?;
+    let scope = read_prefixes(&draft.read, &draft.write)?;
     Ok(InvitationTerms {
         kind,
         name,
@@ -89,9 +89,18 @@ pub(super) fn read_terms(
 
 /// Checks the prefixes of a scope.
 pub(super) fn read_prefixes(
-    read: Vec<String>,
-    write: Vec<String>,
+    read: &[String],
+    write: &[String],
 ) -> Result<ScopePrefixes, ServiceError> {
+    let resolve = |field, texts: &[String]| {
+        let prefixes = texts
+            .iter()
+            .map(|text| AmbiguousPrefix::resolve(text).map(str::to_owned));
+        let prefixes = prefixes.collect::<Result<Vec<_>, _>>();
+        prefixes.map_err(|error| ServiceError::invalid(field, error.to_string()))
+    };
+    let read = resolve("read", read)?;
+    let write = resolve("write", write)?;
     let field = match ScopePrefixes::new(read.clone(), Vec::new()) {
         Ok(_) => "write",
         Err(_) => "read",

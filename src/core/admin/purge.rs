@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use derive_more::Constructor;
 use grapevine_api::{PurgeBody, PurgeReport};
 use grapevine_data::{Caller, Clients, Command, ServiceError, Write};
-use grapevine_model::{Collection, EntityId, Limit, Right, Role};
+use grapevine_model::{Collection, EntityId, FolderMembers, Limit, Right, Role, SharedFolders};
 use grapevine_requests::Session;
 
 use crate::{
@@ -19,6 +19,8 @@ use crate::{
 
 /// Other writes run between two steps.
 const ENTITIES_PER_STEP: usize = 500;
+/// Maximum number of shared folders that a refusal names.
+const MAX_NAMED_FOLDERS: usize = 20;
 
 /// Erases the data under prefixes.
 #[derive(Constructor)]
@@ -26,6 +28,7 @@ pub struct Purges {
     jobs: Jobs,
     clients: Arc<Clients>,
     user_rules: Arc<UserRules>,
+    folders: Arc<SharedFolders>,
 }
 
 impl Purges {
@@ -47,6 +50,9 @@ impl Purges {
         self.jobs.local.require_cluster()?;
         self.jobs.local.wait_until_caught_up().await?;
         let mut job = self.jobs.begin(caller, session);
+        if !body.shared && !self.folders.is_empty() {
+            self.refuse_shared_folders(&job, &ranges).await?;
+        }
         let mut deleted = 0;
         for range in &ranges {
             let subject = EntityId::new(range.collection, range.prefix.clone())?;
@@ -110,6 +116,40 @@ impl Purges {
             return Err(refusal("no prefix belongs to this user alone"));
         }
         Ok(Limit::disjoint(ranges))
+    }
+
+    /// Refuses to purge guards with members, because their folders have the work of other people.
+    async fn refuse_shared_folders(
+        &self,
+        job: &Job<'_>,
+        ranges: &[Limit],
+    ) -> Result<(), ServiceError> {
+        let now_ms = self.jobs.local.now_ms();
+        let mut shared: Vec<String> = Vec::new();
+        for prefix in BTreeSet::from_iter(ranges.iter().map(|range| &range.prefix)) {
+            let mut request = first_page(prefix, ENTITIES_PER_STEP);
+            loop {
+                let folders = Arc::clone(&self.folders);
+                let page = job.page(Collection::Maps, &mut request, move |id, entity| {
+                    (folders.is_guard(id) && !FolderMembers::read(entity, now_ms).is_empty())
+                        .then(|| format!("{}/", id.key()))
+                });
+                shared.extend(page.await?);
+                if request.after.is_none() {
+                    break;
+                }
+            }
+        }
+        if shared.is_empty() {
+            return Ok(());
+        }
+        let detail = format!(
+            "nothing was deleted, because other users may have records in shared folders ({} in \
+             all): {:?}; to delete these too, add --shared, or the field `shared`",
+            shared.len(),
+            &shared[..shared.len().min(MAX_NAMED_FOLDERS)]
+        );
+        Err(ServiceError::conflict(Some("shared"), detail))
     }
 
     /// Returns the number of deleted entities.

@@ -23,7 +23,7 @@ impl Invitations {
         body: ScopeBody,
     ) -> Result<LeafScope, ServiceError> {
         self.local.require_hub_admin(caller)?;
-        let read = read_prefixes(body.read, Vec::new())?;
+        let read = read_prefixes(&body.read, &[])?;
         let _writing = self.local.begin_writing()?;
         let id = EntityId::new(Collection::Members, name)?;
         let unknown = |_| registry_error(RegistryError::UnknownScope(name.to_owned()));
@@ -48,7 +48,7 @@ impl Invitations {
         if body.leaf.is_some() == body.all {
             return Err(ServiceError::invalid("leaf", "give either `leaf` or `all`"));
         }
-        let prefixes = read_prefixes(Vec::new(), body.write)?;
+        let prefixes = read_prefixes(&[], &body.write)?;
         let _writing = self.local.begin_writing()?;
         let id = EntityId::new(Collection::Members, body.leaf.as_deref().unwrap_or("*"))?;
         let request = WritePrefixes {

@@ -2,7 +2,7 @@
 
 use grapevine_api::{AccessRight, TokenDraft, TokenInfo};
 use grapevine_data::{ServiceError, to_api};
-use grapevine_model::{Collection, Grant, GrantDraft, Limit, Right, Role, Scope};
+use grapevine_model::{AmbiguousPrefix, Collection, Grant, GrantDraft, Limit, Right, Role, Scope};
 
 /// The longest lifetime of a token, in seconds: a hundred years.
 const MAX_EXPIRES_IN_S: u64 = 3_153_600_000;
@@ -74,10 +74,9 @@ fn read_limit(collection: Collection, right: &AccessRight) -> Result<Limit, Serv
     }
     match (&right.prefix, &right.key) {
         (None, Some(key)) => Ok(Limit::key(collection, key)),
-        (prefix, None) => Ok(Limit::prefix(
-            collection,
-            prefix.clone().unwrap_or_default(),
-        )),
+        (prefix, None) => AmbiguousPrefix::resolve(prefix.as_deref().unwrap_or_default())
+            .map(|prefix| Limit::prefix(collection, prefix.to_owned()))
+            .map_err(|error| ServiceError::invalid("prefix", error.to_string())),
         (Some(_), Some(_)) => {
             let detail = "a token has a key or a prefix, not both";
             Err(ServiceError::invalid("key", detail))

@@ -37,7 +37,7 @@ pub use admin::bundles::{
 };
 pub use admin::cluster::{
     Absence, Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection,
-    Health, LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
+    Health, LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, ReplicaInfo, Route,
 };
 pub use admin::hints::{Hint, Hinted, HintsSummary};
 pub use admin::invitations::{

@@ -13,9 +13,19 @@ pub(super) const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
 /// Stands for a value that must not be shown.
 pub(super) const REDACTED: &str = "(not shown)";
 
-/// Returns a value for a message, unless it is a cluster secret or a token at the wrong place.
-pub(super) fn redact(value: &str) -> &str {
-    if is_secret(value) { REDACTED } else { value }
+/// Returns a value for a message, unless it is a cluster secret or a token at the wrong place, or a
+/// URL that may have a password.
+#[must_use]
+pub fn redact(value: &str) -> &str {
+    let before_host = value.rsplit_once('@').map_or("", |(before, _)| before);
+    let credentials = before_host
+        .split_once("://")
+        .map_or(before_host, |(_, rest)| rest);
+    if is_secret(value) || credentials.contains(':') {
+        REDACTED
+    } else {
+        value
+    }
 }
 
 /// Returns true if a text contains something like a cluster secret or an access token.

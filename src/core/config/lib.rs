@@ -37,7 +37,7 @@ mod setup;
 mod v0_5;
 
 pub use allowed::{MAX_LIST_VALUES, parse_name, parse_seed, resolve_address};
-pub use error::{ConfigError, Origin};
+pub use error::{ConfigError, Origin, redact};
 #[cfg(feature = "clap")]
 pub use layers::{Layers, SETTINGS};
 pub use log_config::{LogConfig, LogFormat};

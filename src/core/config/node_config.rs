@@ -279,9 +279,9 @@ settings! {
     /// Nodes to which the web page and the JavaScript client may send their access token if this
     /// node fails; `*` stands for the addresses that the current members announce
     failover_urls as "failover-url": Vec<String>, "URL", node_url();
-    /// Compress the data that this node sends to its peers; the size of compressed data depends on
-    /// its content
-    peer_compression: bool = true, "BOOL", switch();
+    /// Compress the data that this node sends to its peers; an observer who can write can then
+    /// guess other values from the sizes
+    peer_compression: bool = false, "BOOL", switch();
     /// Proxies whose `X-Forwarded-For` is trusted, for the audit log and the limit on failed
     /// attempts; repeat the flag, or separate them with commas
     trusted_proxies as "trusted-proxy": Vec<IpNet>, "NETWORK", network();
@@ -310,6 +310,9 @@ settings! {
     /// Claims by which a folder can name its members; without any, they are sub and email
     #[serde(skip)]
     jwt_share_claims: Vec<String>, "CLAIM", claim_name();
+    /// Claim that must be true for the claim `email` to count, or `always` if the issuer verifies
+    /// each address before a login
+    jwt_email_verified: String = "email_verified", "CLAIM", claim_name();
 
     [no settings]
     /// The secrets that the node shares with its cluster. It sends with the first one. They are no

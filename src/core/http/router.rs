@@ -180,6 +180,7 @@ fn system_routes() -> Routes {
         .route(Policy::ADMIN, routes!(invitations::add_write_prefixes))
         .route(convergence, routes!(members::convergence))
         .route(leave, routes!(members::leave))
+        .route(Policy::READ, routes!(members::replica))
         .route(Policy::READ, routes!(layout::get))
         .route(Policy::READ, routes!(layout::locate))
         .route(Policy::ADMIN, routes!(layout::rebalance))

@@ -70,6 +70,11 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
         false
     }
 
+    /// Returns the operation for [`OfflineEdit::for_guard`], if this one changes only roles.
+    fn for_guard(&self) -> Option<Arc<dyn OfflineOperation>> {
+        None
+    }
+
     /// Returns the earlier writes whose values `cell` has taken over, and names by their dots.
     fn carried_writes(&self, _key: &FieldKey, _cell: &Cell) -> Vec<Dot> {
         Vec::new()
@@ -265,6 +270,18 @@ impl OfflineEdit {
         let prepared = Arc::clone(&self.operation).prepare_creation(&self.target, region)?;
         self.operation = prepared.operation;
         prepared.index_rows
+    }
+
+    /// Returns what an edit that changes only roles means for the guard of a folder. A revocation
+    /// creates no guard. A new role also replaces the conflicts that its client had, because one of
+    /// them may be a revocation, which would go on winning.
+    #[must_use]
+    pub fn for_guard(&self) -> Option<Self> {
+        Some(Self {
+            operation: self.operation.for_guard()?,
+            version: EntityVersion::from_observation(self.version.observation.clone()),
+            ..self.clone()
+        })
     }
 
     /// Applies the edit. Returns the cells of the write, and the result.

@@ -41,14 +41,14 @@ impl Quotas {
         local: Arc<LocalNode>,
         defaults: QuotaLimits,
         templates: Vec<String>,
-        folders: SharedFolders,
+        folders: Arc<SharedFolders>,
     ) -> Self {
         Self {
             overrides: OverrideCache::default(),
             local,
             defaults,
             templates,
-            folders: Arc::new(folders),
+            folders,
         }
     }
 }

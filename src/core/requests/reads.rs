@@ -105,10 +105,10 @@ impl Reads {
         if session.token.is_none() {
             return Ok(RequiredWrites::default());
         }
-        self.replicas
-            .current()
-            .begin_reading(caller, session, partitions)
-            .await
+        let replicas = self.replicas.current();
+        let needs = replicas.begin_reading(caller, session, partitions).await?;
+        shares::check_shares(replicas, caller).await?;
+        Ok(needs)
     }
 
     /// Returns the data now. A replica serves it once it has the writes in `needs`.

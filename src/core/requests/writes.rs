@@ -28,6 +28,7 @@ use tokio::sync::RwLockReadGuard;
 use crate::{
     Confirmations, Fallible, Lacking, LocalNode, Posts, ReplicaSwitch, Replicas, Session, Sessions,
     SharedCommits, WriteRequest,
+    reads::shares::check_shares,
     writes::audit::{begin_audit, end_audit},
 };
 
@@ -86,6 +87,7 @@ impl Writes {
             pending.request.shared_commits = Some(&self.shared_commits);
         }
         pending.refill(writes).await?;
+        check_shares(pending.replicas, caller).await?;
         Ok(pending)
     }
 

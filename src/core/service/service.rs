@@ -167,11 +167,12 @@ impl Service {
         let sessions = Sessions::new(local.clone(), options.token_wait, options.max_clock_skew_ms);
         let sessions = Arc::new(sessions);
         let feed = Arc::new(Feed::new(options.max_listeners, options.heartbeat));
+        let folders = Arc::new(options.shared_folders);
         let quotas = Arc::new(Quotas::new(
             local.clone(),
             options.quota,
             options.user_templates,
-            options.shared_folders,
+            folders.clone(),
         ));
         let posts = Arc::new(Posts::new(
             local.clone(),
@@ -193,6 +194,7 @@ impl Service {
             schemas.clone(),
             options.region.clone(),
             idempotency.clone(),
+            folders.clone(),
         ));
 
         // The two kinds of replicas.
@@ -345,7 +347,7 @@ impl Service {
                 options.retention,
             ),
             metadata: DumpMetadata::new(jobs.clone(), confirmations.clone()),
-            purges: Purges::new(jobs.clone(), clients.clone(), user_rules.clone()),
+            purges: Purges::new(jobs.clone(), clients.clone(), user_rules.clone(), folders),
             unused_files: UnusedFiles::new(jobs.clone(), cluster.clone()),
             unbinding: Unbinding::new(jobs, confirmations.clone()),
             region: options.region,

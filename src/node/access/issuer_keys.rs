@@ -5,7 +5,7 @@
 
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use grapevine_config::NodeConfig;
+use grapevine_config::{NodeConfig, redact};
 use grapevine_secret::{read_bounded, write_private};
 use grapevine_service::access::{Issuer, KeySet};
 use http_body_util::{BodyExt as _, Limited};
@@ -58,7 +58,7 @@ impl KeyLoader {
         let (Some(issuer), Some(location)) = (Issuer::from_config(config), &config.jwt_keys) else {
             return Ok(None);
         };
-        let failed = |error| NodeError::Jwt(format!("`jwt_keys` is {location}: {error}"));
+        let failed = |error| NodeError::Jwt(format!("`jwt_keys` is {}: {error}", redact(location)));
         let loader = Self {
             issuer: Arc::new(issuer),
             source: Source::new(location, config.insecure).map_err(failed)?,

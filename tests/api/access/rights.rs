@@ -62,7 +62,7 @@ const READ_BY_POST: [&str; 2] = ["exportBundle", "createTicket"];
 /// The operations that the role `add` allows beyond `read`. A batch refuses each write on its own.
 const ADD: [&str; 2] = ["postMessage", "batch"];
 /// The operations that the role `read` allows, and `add` does not.
-const HIDDEN_FROM_PAGES: [&str; 13] = [
+const HIDDEN_FROM_PAGES: [&str; 14] = [
     "listSchemas",
     "getSchema",
     "listMetadata",
@@ -71,6 +71,7 @@ const HIDDEN_FROM_PAGES: [&str; 13] = [
     "getConvergence",
     "getLayout",
     "locateKey",
+    "getReplica",
     "getMetrics",
     "getVoters",
     "listLeases",

@@ -2,7 +2,7 @@
 //
 // Only a node knows which maps are guards. So a copy recognizes this field by its shape.
 
-import { hasMembers } from "./merge_patch.js";
+import { hasMembers, isObject, literal } from "./merge_patch.js";
 
 /** @import { Edit, Fields } from "../types.js" */
 
@@ -22,6 +22,13 @@ export function changedMembers({ collection, patch = {} }) {
   return isShare && isMemberList(patch.members)
     ? Object.keys(patch.members).sort().join()
     : undefined;
+}
+
+/** True if an edit gives somebody a role. @param {Edit} edit */
+export function grantsRole({ collection, patch, fields = patch }) {
+  const members = collection === "maps" && literal(fields?.members);
+  const entries = isObject(members) ? Object.entries(members) : [];
+  return entries.some(([name, role]) => name.includes(":") && (role === "read" || role === "write"));
 }
 
 /** The deletion of a guard has ended its shares, so they must not return with it. @param {Fields} fields */

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use grapevine_api::{
     ClusterLayout, ClusterStatus, Hint, InvitationDraft, InvitationInfo, KeyLocation, LeafScope,
-    LockOutReport, NewInvitation, RebalanceBody, RebalancePlan, RotationBody, RotationProgress,
-    ScopeBody, WritePrefixesBody, WritePrefixesReport,
+    LockOutReport, NewInvitation, RebalanceBody, RebalancePlan, ReplicaInfo, RotationBody,
+    RotationProgress, ScopeBody, WritePrefixesBody, WritePrefixesReport,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -81,6 +81,17 @@ impl Cluster<'_> {
     pub async fn locate(&self, key: &str) -> Result<KeyLocation> {
         let call = Call::get("/v1/cluster/locate").parameter("key", key);
         self.0.send(call).await?.json()
+    }
+
+    /// Returns true if a node has ever written to this cluster under the replica id `id`.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
+    pub async fn knows_replica(&self, id: &str) -> Result<bool> {
+        let call = Call::get(format!("/v1/cluster/replicas/{}", escaped(id)));
+        Ok(self.0.send(call).await?.json::<ReplicaInfo>()?.known)
     }
 
     /// Spreads the partitions over the members. They move in the background, until

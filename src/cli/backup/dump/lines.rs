@@ -88,12 +88,20 @@ impl Counts {
     }
 }
 
-/// Reads a whole dump and calls `take` for each item. Returns the id of the dump, which makes a
-/// second load add nothing to the counters, and the counts.
+/// The first line of a dump.
+#[derive(Debug, Default)]
+pub(crate) struct Head {
+    /// With it, a second load adds nothing to the counters.
+    pub(crate) id: String,
+    /// A replica id of the cluster that the dump came from. Dumps of 0.7.0 have none.
+    pub(crate) replica: Option<String>,
+}
+
+/// Reads a whole dump and calls `take` for each item. Returns its first line, and the counts.
 pub(crate) fn read(
     mut input: impl BufRead,
     take: &mut dyn FnMut(Kind, Value) -> anyhow::Result<()>,
-) -> anyhow::Result<(String, Counts)> {
+) -> anyhow::Result<(Head, Counts)> {
     let first = line(&mut input)?.context("the file is empty")?;
     let head: Value = serde_json::from_slice(&first).context("this is not a Grapevine dump")?;
     let version = head["grapevine_dump"]
@@ -107,6 +115,7 @@ pub(crate) fn read(
         .as_str()
         .context("the dump has no id")?
         .to_owned();
+    let replica = head["replica"].as_str().map(str::to_owned);
     let mut counts = Counts::default();
     let mut number: u64 = 1;
     while let Some(bytes) = line(&mut input)? {
@@ -123,7 +132,7 @@ pub(crate) fn read(
                 line(&mut input)?.is_none(),
                 "there is more text after the last line of the dump"
             );
-            return Ok((id, counts));
+            return Ok((Head { id, replica }, counts));
         }
         let (kind, item) = Kind::ALL
             .into_iter()

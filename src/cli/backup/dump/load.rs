@@ -24,7 +24,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::lines::{Counts, Kind, read};
+use super::lines::{Counts, Head, Kind, read};
 use crate::{
     nodes::OneNode,
     terminal::{Summary, counted, input::Input, printable, progress},
@@ -41,7 +41,7 @@ const MAX_NAMED: usize = 20;
 ///
 /// The whole file is checked before anything is written. Contacts, key-values, maps and topic
 /// settings replace those with the same id. Messages keep their ids and times.
-/// Counters are incremented, not set, so do not load a dump into the cluster that it came from. It
+/// Counters are incremented, not set, so the cluster that a dump came from refuses it. It
 /// is safe to load the same dump again within 30 days: counts and messages are added only once.
 /// Messages, schemas and metadata need the role `admin`.
 #[derive(Debug, Args)]
@@ -65,6 +65,15 @@ impl Load {
         })
         .await?;
         let (overview, counts) = checked(&file).await?;
+        if let Some(replica) = &overview.head.replica
+            && client.cluster().knows_replica(replica).await?
+        {
+            bail!(
+                "nothing was loaded, because this dump is from the same cluster: counters would \
+                 double, and newer edits would be replaced; to get lost data back, use `grapevine \
+                 recover` with a backup"
+            );
+        }
         let bar = progress::items("loading", counts.all());
         let (lines, mut items) = mpsc::channel(LINES_AHEAD);
         let reading = spawn_blocking(move || {
@@ -103,8 +112,7 @@ impl Load {
 /// The facts from other lines of a dump that the write of an item needs.
 #[derive(Default)]
 struct Overview {
-    /// The id of the dump.
-    id: String,
+    head: Head,
     /// The part of each counter that its external counts add.
     tally_sums: BTreeMap<String, i128>,
     /// The keys that are bound to leases.
@@ -142,9 +150,9 @@ async fn checked(file: &Input) -> anyhow::Result<(Overview, Counts)> {
             }
             Ok(())
         };
-        let (id, counts) =
+        let (head, counts) =
             read(reader, &mut take).with_context(|| format!("{name} is not a valid dump"))?;
-        Ok((Overview { id, ..overview }, counts))
+        Ok((Overview { head, ..overview }, counts))
     };
     spawn_blocking(check).await?
 }
@@ -305,7 +313,7 @@ async fn add_to_counter(
     let Some(ttl_s) = lifetime_s(item)? else {
         return Ok(());
     };
-    let key = format!("load/{}", overview.id);
+    let key = format!("load/{}", overview.head.id);
     match value.saturating_sub(overview.tally_sums.get(name).copied().unwrap_or(0)) {
         // Only a count makes a counter exist.
         0 => {

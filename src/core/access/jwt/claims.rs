@@ -13,6 +13,9 @@ const MAX_SUBJECT_BYTES: usize = 255;
 const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 /// The key of the member names among the values. No template can name a claim without a name.
 const MEMBER_NAMES: &str = "";
+const EMAIL: &str = "email";
+/// The value of `jwt_email_verified` that trusts the issuer.
+const ALWAYS: &str = "always";
 
 /// The claims that a node uses. Times are milliseconds since 1970.
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,13 +64,8 @@ impl Claims {
     pub(super) fn add_member_names(&mut self, json: &Value, claims: &[String]) {
         let mut names = Vec::new();
         for claim in claims {
-            let is_email = claim == "email";
-            // Many logins let a user enter any address.
-            if is_email && json["email_verified"] != true {
-                continue;
-            }
             for mut value in values(json, claim) {
-                if is_email {
+                if claim == EMAIL {
                     // Unicode would turn the Kelvin sign into the "k" of another address.
                     value.make_ascii_lowercase();
                 }
@@ -90,6 +88,17 @@ impl Claims {
     }
 }
 
+/// Removes the address of a user, unless the claim `proof` is true. Many logins let a user enter any
+/// address.
+pub(super) fn remove_unverified_email(json: &mut Value, proof: &str) {
+    // Apple sends a text.
+    let is_verified =
+        proof == ALWAYS || *claim(json, proof) == true || claim(json, proof) == "true";
+    if let Some(claims) = json.as_object_mut().filter(|_| !is_verified) {
+        claims.remove(EMAIL);
+    }
+}
+
 fn invalid(name: &str) -> InvalidJwt {
     InvalidJwt::Claim(name.to_owned())
 }
@@ -105,11 +114,15 @@ fn time_ms(json: &Value, name: &str) -> Result<Option<u64>, InvalidJwt> {
         .transpose()
 }
 
-/// Reads a claim that is a text, a whole number, or a list of these. If no claim has the whole
-/// name, its dots lead into nested objects.
-fn values(json: &Value, name: &str) -> Vec<String> {
+/// Returns a claim, or null. If no claim has the whole name, its dots lead into nested objects.
+fn claim<'a>(json: &'a Value, name: &str) -> &'a Value {
     let nested = || name.split('.').fold(json, |object, member| &object[member]);
-    let claim = json.get(name).unwrap_or_else(nested);
+    json.get(name).unwrap_or_else(nested)
+}
+
+/// Reads a claim that is a text, a whole number, or a list of these.
+fn values(json: &Value, name: &str) -> Vec<String> {
+    let claim = claim(json, name);
     let items = claim
         .as_array()
         .map_or(std::slice::from_ref(claim), Vec::as_slice);

@@ -14,7 +14,11 @@ use grapevine_model::{
 use grapevine_util::{codec, mutex::lock};
 use tokio::sync::{Notify, watch};
 
-use super::{KeySet, claims::Claims, keys::read_header};
+use super::{
+    KeySet,
+    claims::{Claims, remove_unverified_email},
+    keys::read_header,
+};
 
 /// A request with an unknown key waits this long for the keys to be loaded again.
 const RELOAD_WAIT: Duration = Duration::from_secs(2);
@@ -96,6 +100,8 @@ pub struct Issuer {
     folders: Arc<SharedFolders>,
     /// The claims that name the members of a folder. Empty if sharing is off.
     share_claims: Vec<String>,
+    /// The setting `jwt_email_verified`.
+    email_proof: String,
     /// `None` until the keys were loaded once.
     keys: watch::Sender<Option<Arc<KeySet>>>,
     unknown_key: Notify,
@@ -123,6 +129,7 @@ impl Issuer {
             name,
             folders: Arc::new(config.shared_folders()),
             share_claims,
+            email_proof: config.jwt_email_verified.clone(),
             audience: config.jwt_audience.clone()?,
             templates: write.chain(read).collect(),
             keys: watch::Sender::new(None),
@@ -194,7 +201,8 @@ impl Issuer {
         ) {
             self.unknown_key.notify_one();
         }
-        let (json, key) = verified?;
+        let (mut json, key) = verified?;
+        remove_unverified_email(&mut json, &self.email_proof);
         let names = self
             .templates
             .iter()

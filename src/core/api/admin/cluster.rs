@@ -248,6 +248,13 @@ pub struct Alarms {
     pub clashes: u64,
 }
 
+/// What a cluster knows of a replica id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReplicaInfo {
+    /// True if a node has ever written to this cluster under the id.
+    pub known: bool,
+}
+
 /// The response if the members agree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Converged {

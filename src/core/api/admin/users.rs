@@ -78,7 +78,7 @@ pub struct RuleReport {
     pub warning: Option<String>,
 }
 
-/// The data to purge. Give one of the fields.
+/// The data to purge. Give one of `prefix` and `user`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PurgeBody {
@@ -88,6 +88,9 @@ pub struct PurgeBody {
     /// The claim `sub` of a user. It stands for each prefix with `{sub}` in `jwt_write` and
     /// `jwt_read`.
     pub user: Option<String>,
+    /// Also purge the folders that the owner has shared, with the records of their members.
+    #[serde(default)]
+    pub shared: bool,
 }
 
 /// The result of a purge.

@@ -236,7 +236,9 @@ impl OfflineCommand {
     ) -> Result<(Mutation, Reply), ServiceError> {
         let own = lock(&self.own);
         let judge = context.judge(&self.edit.target)?;
-        let (cells, mut outcome) = self.edit.apply(MergeContext {
+        let is_guard = context.folders.is_guard(&self.edit.target);
+        let of_guard = is_guard.then(|| self.edit.for_guard()).flatten();
+        let (cells, mut outcome) = of_guard.as_ref().unwrap_or(&self.edit).apply(MergeContext {
             entity: edit.entity,
             frontier: edit.frontier,
             vector: edit.vector,

@@ -54,7 +54,6 @@ impl MemberChange {
 pub struct RequestQuotas {
     /// They are sorted by prefix.
     prefixes: Vec<(Arc<UsageMeter>, QuotaLimits)>,
-    folders: Arc<SharedFolders>,
     /// The entities with a refused offline edit. Later edits must not overtake it (invariant 38).
     refused_edits: Mutex<BTreeMap<EntityId, ServiceError>>,
 }
@@ -62,22 +61,21 @@ pub struct RequestQuotas {
 impl RequestQuotas {
     /// Takes the meter and the limits of each prefix, sorted by prefix.
     #[must_use]
-    pub fn new(prefixes: Vec<(Arc<UsageMeter>, QuotaLimits)>, folders: Arc<SharedFolders>) -> Self {
+    pub fn new(prefixes: Vec<(Arc<UsageMeter>, QuotaLimits)>) -> Self {
         Self {
             prefixes,
-            folders,
             refused_edits: Mutex::default(),
         }
     }
 
     /// Returns the guards of shared folders that a write changes, each once.
-    pub(crate) fn guards_in(&self, write: &Write) -> Vec<EntityId> {
+    pub(crate) fn guards_in(folders: &SharedFolders, write: &Write) -> Vec<EntityId> {
         let parts = if let Command::Transaction(parts) = &write.command {
             parts.as_slice()
         } else {
             std::slice::from_ref(write)
         };
-        let guards = parts.iter().filter(|part| self.folders.is_guard(&part.id));
+        let guards = parts.iter().filter(|part| folders.is_guard(&part.id));
         let guards: BTreeSet<&EntityId> = guards.map(|part| &part.id).collect();
         guards.into_iter().cloned().collect()
     }

@@ -3,13 +3,11 @@
 use std::fmt::Debug;
 
 use grapevine_config::NodeConfig;
-use grapevine_model::Usage;
+use grapevine_model::{MAX_TOMBSTONE_RATIO, Usage};
 
 use crate::ServiceError;
 
 const MIB: u64 = 1_024 * 1_024;
-/// A write that shrinks the stored data may leave this many bytes of deletions for each freed byte.
-const MAX_TOMBSTONE_RATIO: i64 = 3;
 const DELETIONS_ADVICE: &str = "of remembered deletions; wait until old ones are forgotten";
 
 /// The limits of one prefix, in bytes.
@@ -143,6 +141,16 @@ impl QuotaLimits {
         // A user who is over the quota must be able to delete, so only new data is refused.
         if adds_data && change.stored_bytes > 0 && exceeds(usage.stored_bytes, self.stored) {
             return refuse(false, self.stored, "of stored data; delete some");
+        }
+        // The data of members can be deleted, or expire. The owner must still be able to write then,
+        // so a quarter of the whole allowance stays free.
+        let max_bytes = self.deletions.saturating_add(self.deletions / 2);
+        if self.is_of_member
+            && change.deletable_bytes > 0
+            && exceeds(usage.remembered_bytes + usage.deletable_bytes, max_bytes)
+        {
+            let advice = "of deletions, with those that its data can leave; store fewer items";
+            return refuse(true, max_bytes, advice);
         }
         let grows = change.data_bytes > 0 || change.total_bytes() > 0;
         let only_frees_data = frees_data && !writes_values;

@@ -9,7 +9,7 @@ use grapevine_access::{
     Account, Guard, LimitExceeded, LimitKind, Principal, RequestSource, SharePermit,
 };
 use grapevine_config::AuditLog;
-use grapevine_model::{Grant, GrantDraft, GrantId, Right, Scope};
+use grapevine_model::{Grant, GrantDraft, GrantId, Right, Role, Scope, SharedFolder};
 use grapevine_store::WriteMode;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
 
@@ -22,6 +22,8 @@ pub struct Caller {
     pub principal: Principal,
     /// The grant of `principal`, with the shared folders that this request has named.
     pub(super) extended_grant: Option<Arc<Grant>>,
+    /// The folders among these, each with the role that the request uses there.
+    pub shares: Vec<(SharedFolder, Role)>,
     pub(crate) source: RequestSource,
     /// The rate, the shares and the turns of a user; `None` for any other client.
     pub account: Option<Arc<Account>>,
@@ -50,6 +52,7 @@ impl Caller {
             connection: None,
             principal,
             extended_grant: None,
+            shares: Vec::new(),
             source,
             guard: clients.guard.clone(),
             long_reads: clients.long_reads.clone(),

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{fences::check_holder, writer::MAX_READ_BYTES};
 use crate::{
     Command, CommandWriter, CounterCommand, Features, OfflineCommand, Preconditions, PreparedEdit,
-    Reader, Receipts, Replies, Reply, RequestContext, ServiceError, Write, WriteReceipt,
-    check_reply_size,
+    Reader, Receipts, Replies, Reply, RequestContext, RequestQuotas, ServiceError, Write,
+    WriteReceipt, check_reply_size,
     collections::sets::commands::refuse_large_sets,
     idempotency::keyed_request::reserve_key,
     offline::{command::EditDots, transaction::run_edit_transaction},
@@ -152,7 +152,7 @@ impl Write {
         let guards = request
             .quotas
             .as_ref()
-            .map(|quotas| quotas.guards_in(&self));
+            .map(|_| RequestQuotas::guards_in(&request.folders, &self));
         let guards = guards.unwrap_or_default();
         let outcome: Outcome = batch.atomically(|batch| {
             let mut writer = CommandWriter::new(batch.reborrow(), request, fence);

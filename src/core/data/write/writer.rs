@@ -10,7 +10,8 @@ use grapevine_access::CommandTimer;
 use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
-    Collection, EntityId, FeatureName, FolderMembers, Grant, Mutation, Role, Scope, file,
+    Collection, EntityId, FeatureName, FolderMembers, Grant, Mutation, Role, Scope, SharedFolders,
+    file,
     json_size::{MAX_ESCAPED_BYTES, adds_too_many_escapes},
     kv,
     map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
@@ -52,6 +53,8 @@ pub struct RequestContext {
     pub is_user: bool,
     /// The quotas that the writes must meet, if there are any.
     pub quotas: Option<Arc<RequestQuotas>>,
+    /// The folders that users can share.
+    pub folders: Arc<SharedFolders>,
     /// The schemas that this node had when the request came.
     pub schemas: Arc<RecordSchemas>,
     /// The rest of the cluster, if it has a layout and the request changes entities that have

@@ -86,7 +86,10 @@ pub(crate) async fn quota(mut request: ApiRequest) -> ApiResult {
     post, path = "/v1/admin/users/purge", tag = "admin: access", operation_id = "purgeUserData",
     params(SessionTokenHeader),
     request_body(content = PurgeBody, example = json!({"prefix": "users/eve/"})),
-    responses((status = 200, description = "The data is deleted", body = PurgeReport))
+    responses(
+        (status = 200, description = "The data is deleted", body = PurgeReport),
+        (status = 409, description = "The data has shared folders, which `detail` names")
+    )
 )]
 pub(crate) async fn purge(mut request: ApiRequest) -> ApiResult {
     let body: PurgeBody = request.json().await?;

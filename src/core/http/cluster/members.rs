@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use grapevine_api::{ClusterStatus, Converged, LeaveResult, LockOutReport, Nothing};
+use grapevine_api::{ClusterStatus, Converged, LeaveResult, LockOutReport, Nothing, ReplicaInfo};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_service::{Convergence, name_list};
 use serde::Deserialize;
@@ -163,17 +163,37 @@ pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest<ForgetQue
             None => invitations.lock_out(&request.caller, &id).await?,
         });
     }
-    let replica = Uuid::parse_str(&id).map_err(|_| {
-        let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
-        Problem::malformed("id", detail)
-    })?;
-    let replica = ReplicaId::from_bytes(*replica.as_bytes());
     request
         .state
         .cluster
-        .forget_member(&request.caller, replica)
+        .forget_member(&request.caller, replica_id(&id)?)
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// Check whether a replica id is of this cluster
+///
+/// A dump names a replica id of its source. `grapevine load` refuses it if the cluster knows that id.
+#[utoipa::path(
+    get, path = "/v1/cluster/replicas/{id}", tag = "admin: cluster", operation_id = "getReplica",
+    params((
+        "id" = String, Path, format = Uuid, description = "A replica id, also of an earlier start",
+        example = "01900000-0000-7000-8000-000000000000"
+    )),
+    responses((status = 200, description = "The id as this node knows it", body = ReplicaInfo))
+)]
+pub(crate) async fn replica(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
+    let cluster = &request.state.cluster;
+    let known = cluster.has_writer(&request.caller, replica_id(&id)?)?;
+    ok_json(&ReplicaInfo { known })
+}
+
+fn replica_id(id: &str) -> Result<ReplicaId, Problem> {
+    let replica = Uuid::parse_str(id).map_err(|_| {
+        let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
+        Problem::malformed("id", detail)
+    })?;
+    Ok(ReplicaId::from_bytes(*replica.as_bytes()))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -75,6 +75,32 @@ impl Scope {
     }
 }
 
+/// A new prefix that ends in the middle of a name. Nothing was changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the prefix {0:?} also includes longer names, such as \"{0}2\"; write \"{0}/\" for what is \
+     below it, or \"{0}*\" for all that begins with it"
+)]
+pub struct AmbiguousPrefix(String);
+
+impl AmbiguousPrefix {
+    /// Reads the prefix of a new right. After a letter or a digit, it needs a `*`, which is no part
+    /// of the result.
+    pub fn resolve(text: &str) -> Result<&str, Self> {
+        if Self::applies_to(text) {
+            return Err(Self(text.to_owned()));
+        }
+        let prefix = text.strip_suffix('*');
+        Ok(prefix
+            .filter(|prefix| Self::applies_to(prefix))
+            .unwrap_or(text))
+    }
+
+    pub(super) fn applies_to(prefix: &str) -> bool {
+        prefix.ends_with(char::is_alphanumeric)
+    }
+}
+
 /// A role for a range of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Right {

@@ -4,7 +4,7 @@ use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Collection, Limit, Right, Role,
+    AmbiguousPrefix, Collection, Limit, Right, Role,
     data::{register::Register, topics::topic::MAX_TOPIC_BYTES},
 };
 
@@ -103,7 +103,14 @@ impl ScopePrefixes {
     /// Returns the prefixes as flags of a command, for a shell.
     #[must_use]
     pub fn to_flags(&self) -> String {
-        let flag = |name, prefix: &String| format!("--{name} '{}'", prefix.replace('\'', r"'\''"));
+        let flag = |name, prefix: &String| {
+            let end = if AmbiguousPrefix::applies_to(prefix) {
+                "*"
+            } else {
+                ""
+            };
+            format!("--{name} '{}{end}'", prefix.replace('\'', r"'\''"))
+        };
         let read = self.read.iter().map(|prefix| flag("read", prefix));
         let write = self.write.iter().map(|prefix| flag("write", prefix));
         read.chain(write).collect::<Vec<_>>().join(" ")

@@ -6,16 +6,19 @@
 
 use core::fmt;
 
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, LazyOrMap};
 use serde_json::Value;
 
 use crate::{
-    Collection, EntityId, KeyPattern, Limit, Right, RightTemplate, Role, map::Map,
+    Collection, EntityId, KeyPattern, Limit, Right, RightTemplate, Role,
+    map::{Map, MapConflicts, has_conflicts},
     offline_edit::without_duplicates,
 };
 
 /// The field of a guard. It maps names such as `email:bob@example.org` to a role.
-const MEMBERS: &str = "members";
+pub(crate) const MEMBERS: &str = "members";
+/// The role that ends a share.
+pub(crate) const REVOKED: &str = "none";
 /// A share gives no topics and no contacts.
 const SHARED_COLLECTIONS: [Collection; 4] = [
     Collection::Counters,
@@ -167,11 +170,24 @@ impl SharedFolder {
 pub struct FolderMembers(Value);
 
 impl FolderMembers {
-    /// A guard that is absent, deleted or expired has no members.
+    /// A guard that is absent, deleted or expired has no members. A revocation also counts if it is
+    /// a conflict, because the write that hides it had not seen it.
     #[must_use]
     pub fn read(guard: &Entity, now_ms: u64) -> Self {
         let guard = without_duplicates(Collection::Maps, guard);
-        Self(Map::read(&guard, now_ms).map_or(Value::Null, |map| map.value_at(MEMBERS)))
+        let mut roles = Map::read(&guard, now_ms).map_or(Value::Null, |map| map.value_at(MEMBERS));
+        if roles.is_object() && has_conflicts(&guard) {
+            for name in hidden_revocations(&guard, now_ms) {
+                roles[name] = REVOKED.into();
+            }
+        }
+        Self(roles)
+    }
+
+    /// Returns true if the guard names nobody, not even with an ended share.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.as_object().is_none_or(serde_json::Map::is_empty)
     }
 
     /// Returns the highest role of a user with these `names`.
@@ -185,6 +201,25 @@ impl FolderMembers {
         let entries = self.0.as_object().into_iter().flatten();
         entries.filter_map(|(name, value)| (role(value) > role(&other.0[name])).then_some(name))
     }
+}
+
+/// Returns the members whose revocation is a conflict, alone or in a whole field `members`.
+fn hidden_revocations(guard: &Entity, now_ms: u64) -> Vec<String> {
+    let map = LazyOrMap::new(guard, now_ms);
+    let conflicts = MapConflicts::from_view(&map.partial([MEMBERS]), now_ms);
+    let mut names = Vec::new();
+    for conflict in conflicts.iter().map(|lost| lost.describe()) {
+        match (&conflict.members[..], conflict.lost.value) {
+            _ if conflict.field != MEMBERS => {}
+            ([name], role) if role == REVOKED => names.push(name.clone()),
+            ([], Value::Object(roles)) => {
+                let revoked = roles.into_iter().filter(|(_, role)| role == REVOKED);
+                names.extend(revoked.map(|(name, _)| name));
+            }
+            _ => {}
+        }
+    }
+    names
 }
 
 fn role(value: &Value) -> Option<Role> {

@@ -7,6 +7,9 @@ use grapevine_crdt::raw::Entity;
 use super::garbage_kind::overhead_bytes;
 use crate::{Collection, EntityId, GarbageKind};
 
+/// A deletion leaves at most this many bytes for each stored byte, and none for the values.
+pub const MAX_TOMBSTONE_RATIO: i64 = 3;
+
 /// The space of some entities, or the difference that a write makes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
@@ -16,6 +19,8 @@ pub struct Usage {
     pub data_bytes: i64,
     /// Deleted data, the markers of offline edits, and the history.
     pub remembered_bytes: i64,
+    /// The most that a deletion of the stored data would add to `remembered_bytes`.
+    pub deletable_bytes: i64,
     /// Idempotency records.
     pub record_bytes: i64,
     /// The number of entities that are not deleted.
@@ -39,12 +44,15 @@ impl Usage {
             };
         }
         let value_bytes = signed(entity.value_bytes().min(entity.data_bytes()));
-        let stored_bytes = signed(total.saturating_sub(entity.tombstone_bytes()))
-            .max(signed(overhead_bytes(id)) + value_bytes);
+        let overhead = signed(overhead_bytes(id));
+        let stored_bytes =
+            signed(total.saturating_sub(entity.tombstone_bytes())).max(overhead + value_bytes);
         Self {
             stored_bytes,
             data_bytes: signed(entity.data_bytes()),
             remembered_bytes,
+            deletable_bytes: overhead
+                + MAX_TOMBSTONE_RATIO * (stored_bytes - overhead - value_bytes),
             record_bytes: 0,
             entities: 1,
         }
@@ -70,6 +78,7 @@ impl Usage {
             stored_bytes: operation(self.stored_bytes, other.stored_bytes),
             data_bytes: operation(self.data_bytes, other.data_bytes),
             remembered_bytes: operation(self.remembered_bytes, other.remembered_bytes),
+            deletable_bytes: operation(self.deletable_bytes, other.deletable_bytes),
             record_bytes: operation(self.record_bytes, other.record_bytes),
             entities: operation(self.entities, other.entities),
         }

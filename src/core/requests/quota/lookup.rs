@@ -65,10 +65,7 @@ impl Quotas {
         for (prefix, limits) in self.quota_prefixes(caller, writes.iter().flatten())? {
             meters.push((self.local.store.usage_meter(&prefix).await?, limits));
         }
-        Ok(
-            (!meters.is_empty())
-                .then(|| Arc::new(RequestQuotas::new(meters, self.folders.clone()))),
-        )
+        Ok((!meters.is_empty()).then(|| Arc::new(RequestQuotas::new(meters))))
     }
 }
 

@@ -12,6 +12,7 @@ use grapevine_model::EntityId;
 use grapevine_store::RequiredWrites;
 use tokio::time::{Instant, timeout_at};
 
+use super::shares::check_shares;
 use crate::{LocalNode, ReadQueue, Reads, Session};
 
 /// The maximum number of reads that wait for counters at once.
@@ -93,6 +94,7 @@ impl CounterReads {
                     .run(caller, &needs, id, CounterCommand::ReadCorrected)
                     .await?;
             }
+            check_shares(self.reads.replicas.current(), caller).await?;
             if counter.value >= expected {
                 return Ok(counter);
             }

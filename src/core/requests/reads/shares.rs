@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use grapevine_crdt::raw::Entity;
 use grapevine_data::{Caller, DataView, ServiceError};
 use grapevine_model::{FolderMembers, Role, SharedFolder};
+use grapevine_store::RequiredWrites;
 
-use crate::Reads;
+use crate::{Reads, Replicas};
 
 impl Reads {
     /// Adds the rights of the folders of `keys`, where the JWT alone does not give `role`. A key
@@ -26,10 +27,11 @@ impl Reads {
         }
         let view = self.view()?;
         let mut rights = Vec::new();
-        for folder in &folders {
-            let guard = Box::pin(read_guard(&view, caller, folder)).await?;
-            if let Some(role) = role_in(caller, &guard) {
-                rights.extend(folder.rights(role));
+        for folder in folders {
+            let guard = Box::pin(read_guard(&view, caller, &folder)).await?;
+            if let Some(given) = role_in(caller, &guard) {
+                rights.extend(folder.rights(given));
+                caller.shares.push((folder, given.min(role)));
             }
             // The request ends its turn only when it waits, and it can name 1,000 large guards.
             tokio::task::yield_now().await;
@@ -37,6 +39,31 @@ impl Reads {
         caller.add_rights(rights);
         Ok(())
     }
+}
+
+/// Refuses a request if a share that it uses has ended. Its client decides how long the body takes,
+/// and what the request waits for. So call this after each wait.
+pub(crate) async fn check_shares(
+    replicas: &dyn Replicas,
+    caller: &Caller,
+) -> Result<(), ServiceError> {
+    if caller.shares.is_empty() {
+        return Ok(());
+    }
+    // Few requests use a share, so the future of the others stays small.
+    Box::pin(async move {
+        let view = replicas.view(&RequiredWrites::default())?;
+        for (folder, role) in &caller.shares {
+            let guard = read_guard(&view, caller, folder).await?;
+            if role_in(caller, &guard) < Some(*role) {
+                let detail = format!("the share of {} has ended", folder.prefix);
+                return Err(caller.audit().refuse(None, detail));
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    })
+    .await
 }
 
 /// Returns the guard of `folder`, which is empty if it does not exist. An error is no denial.

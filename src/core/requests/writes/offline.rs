@@ -26,7 +26,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::offline::queue::{EditTarget, UnitQueue};
-use crate::{LocalNode, PendingWrites, Session, Sessions, Writes};
+use crate::{LocalNode, PendingWrites, Session, Sessions, Writes, reads::shares::check_shares};
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
 /// milliseconds.
@@ -135,6 +135,10 @@ impl OfflineEdits {
         let missing =
             |snapshot: &Snapshot| awaited.iter().map(|edit| lacking(edit, snapshot)).sum();
         pending.replicas.wait_for_versions(caller, &missing).await;
+        // Only the edits of that folder are to be refused, which the next try does.
+        check_shares(pending.replicas, caller)
+            .await
+            .map_err(|error| ServiceError::Unavailable(format!("{error}; try again")))?;
         let window = OfflineWindow::now(&self.local)?;
         let mut queue = UnitQueue::default();
         let mut own = BTreeMap::new();

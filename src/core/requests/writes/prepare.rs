@@ -7,6 +7,7 @@ use std::sync::Arc;
 use grapevine_data::{
     Caller, Command, CommitContext, RequestContext, SchemaCache, ServiceError, Write, WriteList,
 };
+use grapevine_model::SharedFolders;
 use grapevine_model::StoreHooks;
 use grapevine_store::{Snapshot, run_blocking};
 use tokio::sync::Semaphore;
@@ -26,6 +27,7 @@ pub struct Preparation {
     schemas: Arc<SchemaCache>,
     region: Option<Arc<str>>,
     idempotency: Arc<IdempotencyKeys>,
+    folders: Arc<SharedFolders>,
     /// One permit for each core.
     threads: Arc<Semaphore>,
 }
@@ -40,6 +42,7 @@ impl Preparation {
         schemas: Arc<SchemaCache>,
         region: Option<Arc<str>>,
         idempotency: Arc<IdempotencyKeys>,
+        folders: Arc<SharedFolders>,
     ) -> Self {
         Self {
             threads: Arc::new(Semaphore::new(cores())),
@@ -49,6 +52,7 @@ impl Preparation {
             schemas,
             region,
             idempotency,
+            folders,
         }
     }
 
@@ -65,6 +69,7 @@ impl Preparation {
             grant: caller.grant().cloned(),
             is_user: caller.user_id().or(caller.limited_token()).is_some(),
             quotas: None,
+            folders: Arc::clone(&self.folders),
             schemas: self.schemas.get(&store.snapshot())?,
             others: None,
         };

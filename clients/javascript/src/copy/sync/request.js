@@ -8,6 +8,7 @@
 import { formatJson } from "../../util.js";
 import { editsOf, entityOf, indexRange } from "../database.js";
 import { editIds, requestForm } from "../edits.js";
+import { grantsRole } from "../members.js";
 import { changeKey, groupBy, isCount, judgesResult, MAX_EDITS } from "../queue.js";
 import { withNewId } from "./join.js";
 
@@ -17,6 +18,8 @@ import { withNewId } from "./join.js";
 /** The states `sent` and `waiting`, which sort after the others. */
 const DUE = { index: "state", from: "sent" };
 const isDue = (/** @type {PendingEdit} */ { state }) => state >= DUE.from;
+/** A node may have an edit that was sent, so holding it back would protect nothing. */
+const isNewGrant = (/** @type {PendingEdit} */ edit) => edit.state !== "sent" && grantsRole(edit);
 /** A request adds up to this many bytes to each edit: `group`, `follows` and `first_sent`. */
 const OVERHEAD_BYTES = 130;
 
@@ -59,16 +62,21 @@ export function fitting(groups, maxBytes, maxCount = MAX_EDITS) {
 export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
   /** @type {Map<number, PendingEdit[]>} */
   const rests = new Map();
-  // A change of the members of a folder passes a backlog, because a revocation cannot wait for it.
+  // A revocation passes a backlog, because it cannot wait for it.
   const shares = (await queue.list({ index: "members" }, MAX_EDITS)).filter(isDue);
-  const due = shares.length ? shares : await readDue(queue, lineBytes);
-  const groups = (await readLinked(queue, due)).map((linked) => {
+  const revocations = shares.filter((edit) => !grantsRole(edit));
+  const isUrgent = (/** @type {PendingEdit[]} */ linked) => !linked.some(isNewGrant);
+  const urgent = revocations.length ? (await readLinked(queue, revocations)).filter(isUrgent) : [];
+  const next = urgent.length ? urgent : await readNext(queue, lineBytes);
+  const groups = next.map((linked) => {
     const group = firstGroup(linked, lineBytes, maxBytes);
     if (linked[0].refusal) rests.set(group[group.length - 1].seq, linked.slice(group.length));
     return group;
   });
   // After one refused edit of a record, a node can refuse the others in the same request too.
-  const share = groups.find((group) => group.every(({ members }) => members));
+  const share = groups.find(
+    (group, index) => group.every((edit) => edit.members && (index === 0 || !isNewGrant(edit))),
+  );
   const count = (share ?? fitting(groups, lineBytes)).length;
   const newId = await editIds(meta);
   /** @type {PendingEdit[]} */
@@ -88,6 +96,26 @@ export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
     edits.push(...sent.map((edit) => ({ ...edit, group: groupId })));
   }
   return { edits, rests };
+}
+
+/**
+ * Returns the linked edits that are next. Those that give a role wait for all earlier edits, which
+ * may remove what the new member must not see.
+ * @param {Table} queue
+ * @param {number} lineBytes
+ */
+async function readNext(queue, lineBytes) {
+  const all = await readLinked(queue, await readDue(queue, lineBytes));
+  const [granting, others] = [true, false].map((grants) =>
+    all.filter((linked) => linked.some(isNewGrant) === grants),
+  );
+  if (granting.length === 0) return all;
+  const grantSeq = Math.max(...granting.flat().filter(isNewGrant).map(({ seq }) => seq));
+  const isEarlier = (/** @type {PendingEdit} */ { seq }) => seq < grantSeq;
+  if (others.flat().some(isEarlier)) return others;
+  // An update of a text waits for the next keystrokes.
+  const delayed = (await queue.list(indexRange("state", "delayed"), MAX_EDITS)).filter(isEarlier);
+  return delayed.length ? readLinked(queue, delayed) : all;
 }
 
 /**

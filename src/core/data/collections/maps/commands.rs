@@ -62,6 +62,7 @@ impl MapCommand {
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         let is_limited = writer.context.scope().is_limited();
+        let is_guard = writer.context.folders.is_guard(id);
         writer.write(id, |edit| {
             let write = judge.map_edit(edit, now_ms);
             preconditions.check_write(|| {
@@ -94,7 +95,12 @@ impl MapCommand {
                 }
                 Self::Patch { patch, .. } if patch.is_empty() && is_new => Err(no_map()),
                 Self::Patch { patch, lifetime } => {
-                    let cells = write.patch(&Patch::from_json(patch)?);
+                    let patch = Patch::from_json(patch)?;
+                    let cells = if is_guard {
+                        write.patch_guard(&patch)
+                    } else {
+                        write.patch(&patch)
+                    };
                     written(with_lifetime(cells, lifetime))
                 }
                 Self::Settle(conflict, settlement) => {

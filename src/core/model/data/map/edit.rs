@@ -127,9 +127,24 @@ impl<'a> MapEdit<'a> {
     /// the changes.
     #[must_use]
     pub fn patch(&self, patch: &Patch) -> Vec<FieldCell> {
+        self.patch_creating(patch, patch.has_values() && !self.exists())
+    }
+
+    /// Like [`Self::patch`], for the guard of a folder. A revocation never creates it: that would
+    /// reveal the shares that its deletion hides.
+    #[must_use]
+    pub fn patch_guard(&self, patch: &Patch) -> Vec<FieldCell> {
+        if patch.is_revocation() {
+            self.patch_creating(patch, false)
+        } else {
+            self.patch(patch)
+        }
+    }
+
+    fn patch_creating(&self, patch: &Patch, creates_map: bool) -> Vec<FieldCell> {
         let map = self.state.partial(patch.paths());
         let mut write = self.write_to(&map);
-        if patch.has_values() && !self.exists() {
+        if creates_map {
             write.create_map();
         } else {
             write.edit();

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     EditOutcome, EntityVersion, MergeContext, Mutation, OfflineEdit, OfflineOperation, WinningEdit,
-    offline_edit::apply_once, rfc3339,
+    access::share::MEMBERS, offline_edit::apply_once, rfc3339,
 };
 
 /// An offline edit of a map.
@@ -49,6 +49,20 @@ pub fn offline_deletion() -> Arc<dyn OfflineOperation> {
 impl OfflineOperation for Operation {
     fn assumes_absence(&self) -> bool {
         matches!(self, Self::Patch(_, Creates::Listed(paths)) if paths.contains(&Vec::new()))
+    }
+
+    fn for_guard(&self) -> Option<Arc<dyn OfflineOperation>> {
+        let Self::Patch(patch, creates) = self else {
+            return None;
+        };
+        patch.roles()?;
+        let members = vec![MEMBERS.to_owned()];
+        let creates = match creates {
+            _ if !patch.is_revocation() => creates.clone(),
+            Creates::Listed(paths) if !paths.contains(&members) => Creates::Listed([].into()),
+            _ => Creates::Listed([members].into()),
+        };
+        Some(Arc::new(Self::Patch(patch.clone(), creates)))
     }
 
     fn decide(

@@ -10,7 +10,10 @@ use super::{
     tree::Tree,
     value::{BASE64, MAX_DEPTH, MAX_PATHS, MAX_PATHS_BYTES, REPLACE, only_member},
 };
-use crate::data::exact_json::RESERVED_NAME;
+use crate::{
+    access::share::{MEMBERS, REVOKED},
+    data::exact_json::RESERVED_NAME,
+};
 
 /// The checked changes of the fields of a map, or of the members of an object.
 #[derive(Clone, Debug, Default)]
@@ -83,6 +86,26 @@ impl Patch {
         self.0
             .values()
             .any(|change| !matches!(change, Change::Remove))
+    }
+
+    /// Returns the changes of roles, if the patch changes nothing else in the guard of a folder.
+    pub(super) fn roles(&self) -> Option<&Self> {
+        match self.0.get(MEMBERS)? {
+            Change::Merge(roles) if self.0.len() == 1 => Some(roles),
+            Change::Merge(_) | Change::Remove | Change::Replace(_) => None,
+        }
+    }
+
+    /// Returns true if the patch does nothing but end shares, in the guard of a folder.
+    #[must_use]
+    pub fn is_revocation(&self) -> bool {
+        let revokes = |change: &Change| match change {
+            Change::Remove => true,
+            Change::Replace(role) => role.clone().into_json() == REVOKED,
+            Change::Merge(_) => false,
+        };
+        self.roles()
+            .is_some_and(|roles| roles.0.values().all(revokes))
     }
 
     /// Returns the value by which the patch replaces the field `name` as a whole.

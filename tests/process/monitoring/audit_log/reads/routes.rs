@@ -117,6 +117,7 @@ POST /v1/backup/confirm, GET /v1/backup/status, POST /v1/bundle, GET /v1/bundle/
 GET /v1/cluster, GET /v1/cluster/convergence, GET /v1/cluster/hints, DELETE /v1/cluster/hints/{id},
 GET /v1/cluster/invitations, POST /v1/cluster/invitations, DELETE /v1/cluster/invitations/{id},
 GET /v1/cluster/layout, POST /v1/cluster/leave, GET /v1/cluster/locate,
+GET /v1/cluster/replicas/{id},
 DELETE /v1/cluster/members/{id}, POST /v1/cluster/rebalance, POST /v1/cluster/scopes,
 PUT /v1/cluster/scopes/{name}, POST /v1/cluster/secret/rotate,
 GET /v1/cluster/voters, PUT /v1/cluster/voters, POST /v1/leases/{lease}/release,
