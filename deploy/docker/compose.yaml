@@ -34,6 +34,8 @@ x-environment: &environment
   GRAPEVINE_FIRST_TOKEN_FILE: /secrets/admin.token
   GRAPEVINE_SEEDS: one:7901,two:7901,three:7901
   GRAPEVINE_TRUSTED_PROXIES: 10.78.1.10
+  # nginx and Prometheus use plain HTTP, on a network that does not leave this host.
+  GRAPEVINE_ALLOW_PLAINTEXT: "true"
 
 services:
   one:

@@ -46,7 +46,8 @@ spec:
               env:
                 # The job backs up one pod after another, until it has all data. With sharding, list all pods.
                 - name: GRAPEVINE_NODE
-                  value: grapevine-0.grapevine-peers:7801,grapevine-1.grapevine-peers:7801,grapevine-2.grapevine-peers:7801
+                  value: https://grapevine-0.grapevine-peers:7801,https://grapevine-1.grapevine-peers:7801,https://grapevine-2.grapevine-peers:7801
+                - {name: GRAPEVINE_CA, value: /secrets/cert.pem}
                 - {name: GRAPEVINE_TOKEN_FILE, value: /secrets/admin.token}
               resources:
                 requests: {cpu: 100m, memory: 64Mi}
@@ -65,5 +66,5 @@ spec:
             - name: token
               secret:
                 secretName: grapevine
-                items: [{key: admin.token, path: admin.token}]
+                items: [{key: admin.token, path: admin.token}, {key: cert.pem, path: cert.pem}]
                 defaultMode: 0440

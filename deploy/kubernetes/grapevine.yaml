@@ -3,11 +3,13 @@
 #
 #     grapevine secret new --out cluster-secret
 #     grapevine token generate --out admin.token
-#     kubectl create secret generic grapevine --from-file=cluster-secret --from-file=admin.token
+#     grapevine cert new --host grapevine $(seq -f '--host grapevine-%g.grapevine-peers' 0 2)
+#     kubectl create secret generic grapevine --from-file=cluster-secret --from-file=admin.token --from-file=cert.pem --from-file=key.pem
 #     kubectl apply -f deploy/kubernetes/grapevine.yaml
 #     kubectl rollout status statefulset/grapevine
 #
-# Keep both files. Clients log in with the token, and a restore needs the secret.
+# Keep the files. Clients use https://grapevine:7801 with the certificate and the token, and a restore needs the secret.
+# The certificate lasts a year: the nodes take a new one from the secret without a restart.
 apiVersion: v1
 kind: Service
 metadata:
@@ -89,6 +91,9 @@ spec:
             - {name: GRAPEVINE_SEEDS, value: "grapevine-peers:7901"}
             - {name: GRAPEVINE_CLUSTER_SECRET_FILE, value: /secrets/cluster-secret}
             - {name: GRAPEVINE_FIRST_TOKEN_FILE, value: /secrets/admin.token}
+            # All pods have one certificate, because a client of the service can reach any of them.
+            - {name: GRAPEVINE_TLS_CERT, value: /secrets/cert.pem}
+            - {name: GRAPEVINE_TLS_KEY, value: /secrets/key.pem}
             # Longer than the readiness probe needs to fail: three times 3 s.
             - {name: GRAPEVINE_DRAIN_NOTICE_MS, value: "10000"}
           ports:

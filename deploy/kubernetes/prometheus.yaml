@@ -1,7 +1,7 @@
 # A Prometheus that scrapes the pods of grapevine.yaml, and evaluates our alerts. Run these commands when the pods are ready:
 #
 #     kubectl exec grapevine-0 -- grapevine token new --role metrics --token-file /secrets/admin.token > metrics.token
-#     kubectl create secret generic grapevine-metrics --from-file=token=metrics.token && rm metrics.token
+#     kubectl create secret generic grapevine-metrics --from-file=token=metrics.token --from-file=cert.pem && rm metrics.token
 #     kubectl create configmap grapevine-prometheus --from-file=deploy/prometheus
 #     kubectl apply -f deploy/kubernetes/prometheus.yaml
 apiVersion: v1

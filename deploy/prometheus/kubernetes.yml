@@ -9,6 +9,8 @@ rule_files:
 scrape_configs:
   # The alerts need this name.
   - job_name: grapevine
+    scheme: https
+    tls_config: {ca_file: /secrets/cert.pem, server_name: grapevine}
     authorization:
       credentials_file: /secrets/token
     kubernetes_sd_configs:

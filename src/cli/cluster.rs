@@ -125,7 +125,7 @@ pub(super) enum Action {
     ///
     /// In a sharded cluster, the command first rebalances without the node, and waits for that
     /// without a time limit. `cluster rebalance` gives a node that stays its share again.
-    #[command(after_help = "Example:\n  grapevine cluster leave --node http://ship:7801 --for 60")]
+    #[command(after_help = "Example:\n  grapevine cluster leave --node https://ship:7801 --for 60")]
     Leave {
         /// Time limit for the members to get the data, in seconds
         #[arg(long = "for", default_value_t = 30, value_name = "SECONDS",
@@ -133,7 +133,7 @@ pub(super) enum Action {
         seconds: u64,
     },
     /// List the writes that a node stores until a replica can be reached, or drop one
-    #[command(after_help = "Example:\n  grapevine cluster hints --node http://ship:7801")]
+    #[command(after_help = "Example:\n  grapevine cluster hints --node https://ship:7801")]
     Hints(Hints),
     /// Show or set the voters: the few members that keep the leases for `grapevine lock`
     Voters {

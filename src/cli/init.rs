@@ -1,11 +1,13 @@
 //! `grapevine init`: sets up the first hub of a new cluster.
 
-use std::io;
+use std::{io, iter, net::SocketAddr};
 
 use anyhow::Context as _;
 use clap::Args;
 use grapevine_config::{NodeConfig, SettingValues};
-use grapevine_node::{NodeError, belongs_to_cluster_with_secret};
+use grapevine_node::{
+    NodeError, advertised_addresses, belongs_to_cluster_with_secret, create_own_certificate,
+};
 use grapevine_secret::{Secret, Secrets, write_private};
 use grapevine_service::access::random_first_token;
 
@@ -13,8 +15,9 @@ use crate::{local_node, serve::flags::SettingFlags, terminal::announce};
 
 /// Set up the first machine of a new cluster
 ///
-/// The command creates the settings, the cluster secret and an admin token. The other commands on
-/// this machine then find them. The hub listens on all addresses, and always requires a token.
+/// The command creates the settings, the cluster secret, an admin token and a certificate. The other
+/// commands on this machine then find them. The hub listens on all addresses, and always requires a
+/// token. Clients on other machines need TLS.
 ///
 /// It takes the settings of `grapevine serve`, and saves those that you give as flags.
 #[derive(Debug, Args)]
@@ -39,6 +42,9 @@ impl Init {
         let token = random_first_token()?.to_text();
         save(&config, layers.flags_to_save(), &token)
             .with_context(|| format!("cannot write to {}", setup.path().display()))?;
+        // The saved settings have the addresses of a hub.
+        let config = self.settings.layers()?.with_setup()?.node()?;
+        create_own_certificate(&config)?;
         local_node::save_url(&config, config.http);
         announce(&self.summary(&config));
         Ok(())
@@ -47,6 +53,7 @@ impl Init {
     fn summary(&self, config: &NodeConfig) -> String {
         let setup = config.setup();
         let token = config.first_token_file.clone();
+        let token = token.unwrap_or_else(|| setup.first_token());
         let start = self.settings.start_commands(&setup);
         let sudo = local_node::sudo(&setup);
         format!(
@@ -56,6 +63,7 @@ impl Init {
              admin token     {}\n  \
              data            {}\n\n\
              Keep a copy of the secret on another machine: backups need it.\n\n\
+             {}\
              Start the hub. While it runs, invite each other machine:\n\n  \
              {start}\n  \
              {sudo}grapevine cluster invite --hub NAME\n  \
@@ -63,10 +71,28 @@ impl Init {
             config.name,
             setup.settings().display(),
             setup.cluster_secret().display(),
-            token.unwrap_or_else(|| setup.first_token()).display(),
+            token.display(),
             config.data.display(),
+            remote_command(config),
         )
     }
+}
+
+/// Returns the paragraph about clients on other machines, if they need the hub's own certificate.
+fn remote_command(config: &NodeConfig) -> String {
+    if !config.uses_own_certificate() || config.http.ip().is_loopback() {
+        return String::new();
+    }
+    let advertised = advertised_addresses(config, iter::empty()).http;
+    let address = match advertised.parse::<SocketAddr>() {
+        Ok(address) if !address.ip().is_loopback() => advertised,
+        _ => format!("{}:{}", config.name, config.http.port()),
+    };
+    format!(
+        "A client on another machine needs a token, and a copy of {}:\n\n  \
+         grapevine cluster status --node https://{address} --ca cert.pem --token-file admin.token\n\n",
+        config.setup().certificate().display()
+    )
 }
 
 fn check_is_new(config: &NodeConfig) -> anyhow::Result<()> {

@@ -66,19 +66,31 @@ pub(crate) fn token(options: &ClientOptions) -> anyhow::Result<Option<String>> {
         read_setup_file(&path)
             .with_context(|| format!("cannot read {}; use --token-file", path.display()))
     };
-    token_file(options).map(read).transpose()
+    let path = named_setup(options).and_then(|setup| saved_token_file(&setup));
+    path.map(read).transpose()
 }
 
-fn token_file(options: &ClientOptions) -> Option<PathBuf> {
+/// Returns the certificate that the local node has made, if `options` name no other node.
+pub(crate) fn certificate(options: &ClientOptions) -> Option<Vec<u8>> {
+    let path = named_setup(options)?.certificate();
+    read_setup_file(&path).ok().map(String::into_bytes)
+}
+
+/// Returns the setup directory of the local node, if `options` name no other node.
+fn named_setup(options: &ClientOptions) -> Option<SetupDir> {
     let (setup, url) = find()?;
-    let normalize = |url: &str| url.replacen("://localhost:", "://127.0.0.1:", 1);
-    if options
-        .nodes()
-        .any(|node| normalize(&node.to_string()) != normalize(&url))
-    {
-        return None;
-    }
-    saved_token_file(&setup)
+    // The port of a node serves loopback with and without TLS.
+    let normalize = |url: &str| {
+        url.replacen("://localhost:", "://127.0.0.1:", 1).replacen(
+            "https://127.0.0.1:",
+            "http://127.0.0.1:",
+            1,
+        )
+    };
+    let mut nodes = options.nodes();
+    nodes
+        .all(|node| normalize(&node.to_string()) == normalize(&url))
+        .then_some(setup)
 }
 
 fn saved_token_file(setup: &SetupDir) -> Option<PathBuf> {
@@ -95,11 +107,19 @@ pub(crate) fn saved_token(setup: &SetupDir) -> Option<String> {
 /// Records that the node listens on `http`, if it was set up by `init` or a join.
 pub(crate) fn save_url(config: &NodeConfig, http: SocketAddr) {
     let port = http.port();
-    let url = match (config.tls_cert.is_some(), http.ip().is_unspecified()) {
-        (true, true) => format!("https://localhost:{port}\n"),
-        (true, false) => format!("https://{http}\n"),
-        (false, true) => format!("http://127.0.0.1:{port}\n"),
-        (false, false) => format!("http://{http}\n"),
+    let url = match http.ip() {
+        ip if ip.is_unspecified() => format!(
+            "http://127.0.0.1:{port}
+"
+        ),
+        ip if ip.is_loopback() => format!(
+            "http://{http}
+"
+        ),
+        _ => format!(
+            "https://{http}
+"
+        ),
     };
     let setup = config.setup();
     let path = setup.url();

@@ -72,7 +72,7 @@ pub(super) struct AccessArgs {
     )]
     token_file: Option<PathBuf>,
     /// PEM file with the certificate authorities to trust for `https` nodes [default: those of the
-    /// system]
+    /// system; for the node of this machine, its own certificate]
     #[arg(
         long,
         global = true,
@@ -81,6 +81,10 @@ pub(super) struct AccessArgs {
         help_heading = SHARED
     )]
     ca: Option<PathBuf>,
+    /// Send the access token also over `http://` to other machines; anyone on the network path can
+    /// then read it
+    #[arg(long, global = true, env = "GRAPEVINE_ALLOW_PLAINTEXT", help_heading = SHARED)]
+    allow_plaintext: bool,
 }
 
 impl AccessArgs {
@@ -88,7 +92,10 @@ impl AccessArgs {
     pub(super) fn add_to(&self, mut options: ClientOptions) -> anyhow::Result<ClientOptions> {
         if let Some(ca) = &self.ca {
             options = options.authorities(read(ca)?);
+        } else if let Some(own) = local_node::certificate(&options) {
+            options = options.authorities(own);
         }
+        options = options.allow_plaintext(self.allow_plaintext);
         let token = match (&self.token_file, env::var(TOKEN_VARIABLE)) {
             (Some(file), _) => String::from_utf8(read(file)?)
                 .map(Some)
@@ -99,14 +106,6 @@ impl AccessArgs {
         let Some(token) = token.filter(|token| !token.trim().is_empty()) else {
             return Ok(options);
         };
-        let exposed = options
-            .nodes()
-            .find(|node| !node.is_encrypted() && !node.is_loopback());
-        if let Some(node) = exposed {
-            eprintln!(
-                "grapevine: the access token is sent to {node} without encryption: anyone on the network path can steal it; use https"
-            );
-        }
         Ok(options.access_token(&token)?)
     }
 }

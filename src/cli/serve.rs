@@ -138,11 +138,11 @@ fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
                 "insecure: anyone who can reach this address can read and write everything; create an access token to stop this (`grapevine token bootstrap`)"
             );
         }
-        if config.tls_cert.is_none() {
+        if config.allows_plaintext() {
             tracing::warn!(
                 http = %config.http,
                 redis = config.redis.map(tracing::field::display),
-                "clients send their requests without encryption: anyone on the network path can steal the access tokens of clients; use TLS"
+                "clients may send their requests without encryption: anyone on the network path can steal their access tokens; let them use TLS, and remove allow_plaintext and insecure"
             );
         }
     }

@@ -1,5 +1,6 @@
 //! Loads the secrets, keys and tokens that decide who gets in, and logs their changes.
 
+pub(crate) mod certificate;
 pub(crate) mod first_token;
 pub(crate) mod issuer_keys;
 pub(crate) mod peer_audit;

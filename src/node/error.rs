@@ -27,6 +27,18 @@ pub enum NodeError {
          with --join and a new invitation"
     )]
     Closed,
+    /// The node needs a certificate of its own, and cannot save one.
+    #[error(
+        "cannot create the certificate {}: {source}; make that directory writable, or set \
+         `tls_cert` and `tls_key`",
+        path.display()
+    )]
+    OwnCertificate {
+        /// The file in the setup directory.
+        path: PathBuf,
+        /// The I/O error, for example a missing permission.
+        source: io::Error,
+    },
     /// Another process uses an address.
     #[error(
         "the address {address} for {what} is in use; stop the process that uses it, or choose another address with the setting `{what}`"

@@ -27,6 +27,7 @@ mod startup;
 mod status;
 mod workers;
 
+pub use access::certificate::{SelfSigned, create_own_certificate};
 pub use error::NodeError;
 pub use features::{BUILT_FEATURES, store_hooks};
 pub use grapevine_store::runtime_builder;

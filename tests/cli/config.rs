@@ -527,9 +527,12 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         | "new_cluster"
         | "offline"
         | "websocket_peers"
+        | "allow_plaintext"
+        | "peer_compression"
         | "redis_allow_flush"
         | "redis_allow_set_nx_ttl" => "true",
-        "merge_cards" | "peer_compression" => "false",
+        "merge_cards" => "false",
+        "jwt_email_verified" => "xms_edov",
         "audit_log" => "writes",
         "link" => "metered",
         "write_concern" => "majority",

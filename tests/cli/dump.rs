@@ -133,6 +133,9 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
             "metadata": 30, "schema": 0
         })
     );
+    let into_source = load(&home, &file);
+    assert_eq!(into_source.status.code(), Some(1));
+    assert!(error_message(&into_source).contains("grapevine recover"));
     // An incomplete dump is refused before anything is written.
     let cut = directory.path().join("cut");
     let whole = fs::read(&file).expect("the file exists");

@@ -34,7 +34,7 @@ fn backups_bundles_and_dumps_pass_through_pipes() {
         cat backup | grapevine recover /dev/fd/3 --foreign 3<&0
         grapevine kv get k
         grapevine kv delete k
-        cat dump | grapevine load -
+        sed '1s/\"replica\"/\"unknown\"/' dump | grapevine load -
         grapevine kv get k
         grapevine bundle token -o - | grapevine bundle export --since - -o - |
             grapevine bundle import -",

@@ -8,7 +8,7 @@ fn each_invariant_names_tests_that_exist() {
     let page =
         fs::read_to_string(root.join("docs/design/invariants.md")).expect("the page can be read");
     let sections: Vec<&str> = page.split("\n### ").skip(1).collect();
-    let numbers = 1..=46;
+    let numbers = 1..=47;
     assert_eq!(sections.len(), numbers.clone().count());
     for (number, section) in numbers.zip(sections) {
         assert!(section.starts_with(&format!("{number}. ")), "{section}");

@@ -81,6 +81,7 @@ export class Grapevine {
   #discoverAt;
   #timeoutMs;
   #rounds;
+  #allowsPlaintext;
   #writeConcern;
   #token = "";
   #getToken;
@@ -100,6 +101,8 @@ export class Grapevine {
     this.#nodes = [...new Set(nodes.map(nodeUrl))].slice(0, MAX_NODES);
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.#rounds = options.rounds ?? ROUNDS;
+    // Whoever can read the requests of a page from `http://` can also replace its code.
+    this.#allowsPlaintext = options.allowPlaintext || globalThis.location?.protocol === "http:";
     this.#writeConcern = options.writeConcern;
     if (typeof options.token === "function") this.#getToken = options.token;
     else this.#token = options.token ?? "";
@@ -184,6 +187,7 @@ export class Grapevine {
       token: this.token,
       timeoutMs: this.#timeoutMs,
       rounds: this.#rounds,
+      allowPlaintext: this.#allowsPlaintext,
       writeConcern,
       onSessionLost: this.onSessionLost,
       onUnauthorized: this.onUnauthorized,
@@ -411,6 +415,12 @@ export class Grapevine {
     // The token may have changed since the request began.
     if (!this.nodes.includes(node))
       throw new GrapevineError(`${node} is not in use any more`, { kind: "unreachable", node });
+    // With this kind, a local copy keeps its edits.
+    if (token && !this.#allowsPlaintext && !isPrivate(url.origin))
+      throw new GrapevineError(
+        `the token is not sent to ${node}, because anyone on the network path could read it; use https://, or allowPlaintext`,
+        { kind: "unreachable", node, mayHaveHappened: false },
+      );
     if (token) headers.set("Authorization", `Bearer ${token}`);
     if (this.#session && !call.withoutSession) headers.set("Grapevine-Token", this.#session);
     if (this.#writeConcern !== undefined && writesUserData)
@@ -495,7 +505,7 @@ async function retryThrottled(send, signal) {
 
 /** True if nobody on the network can read a request to an origin. @param {string} origin */
 function isPrivate(origin) {
-  return /^https:|^http:\/\/(127[.\d]+|\[::1\])(:|$)/.test(origin);
+  return /^https:|^http:\/\/(localhost|127(\.\d+){3}|0\.0\.0\.0|\[::1?\])(:|$)/.test(origin);
 }
 
 /**

@@ -11,6 +11,8 @@
  * @property {string[]} [failoverUrls] The `failoverUrls` of an earlier client with the same token.
  * @property {string | (() => string | Promise<string>)} [token] The access token. A function is
  *   called before the first request, and again when a node refuses its token.
+ * @property {boolean} [allowPlaintext] Send the token also over `http://` to other machines. A page
+ *   that was loaded over `http://` always does.
  * @property {number} [timeoutMs] How long a node may be silent: before its response, and between
  *   two parts of it. An upload also gets the time that it needs at 64 kbit/s.
  * @property {number} [rounds] How often to ask all nodes before giving up.

@@ -81,7 +81,7 @@ class Device {
   async reload() {
     this.close();
     while (this.tabs.length < 2) {
-      const client = new Grapevine({ nodes: "http://balancer", token: this.token, rounds: 1 });
+      const client = new Grapevine({ nodes: "http://balancer", token: this.token, allowPlaintext: true, rounds: 1 });
       const options = { name: this.root, collections: ["maps"], prefix: this.root, maxEntities: MAX_ENTITIES };
       this.tabs.push({ client, copy: await LocalCopy.open(client, options) });
     }

@@ -99,7 +99,7 @@ for (const collection of new Set(COLLECTIONS.filter((name) => name !== "contacts
   });
 
 test("requests and streams wait after a 429", async () => {
-  const { token } = await admin.tokens.create({ role: "write", collection: "maps", prefix: "rate" });
+  const { token } = await admin.tokens.create({ role: "write", collection: "maps", prefix: "rate*" });
   await cluster.nodes[0].kill();
   await cluster.nodes[0].start(["--user-requests-per-s=1"]);
   const client = new Grapevine({ nodes: admin.nodes, token, rounds: 1 });

@@ -77,7 +77,7 @@ class Device {
     const { name, prefix } = this;
     this.copy?.close();
     this.forms = [];
-    const client = new Grapevine({ nodes: `http://${name}`, token, rounds: 1, timeoutMs: 60_000 });
+    const client = new Grapevine({ nodes: `http://${name}`, token, allowPlaintext: true, rounds: 1, timeoutMs: 60_000 });
     const where = hasFilter ? { [prefix]: { status: "open" } } : {};
     this.copy = await LocalCopy.open(client, { name, prefix, where, collections: ["maps", "counters"] });
   }

@@ -263,6 +263,77 @@ test("a revocation is sent before a backlog that needs several requests", async 
   );
 });
 
+test("a share does not overtake the removal of private values", async (t) => {
+  for (const hasGuard of [true, false]) {
+    const [ann, bob] = [await new User(t, site.cluster).open(), new User(t, site.cluster)];
+    const cards = ann.copy.collection(ann.board());
+    for (const id of ["1", "2"]) await cards.create(id, { title: id, pin: "private" });
+    const createGuard = () => ann.copy.collection(`users/${ann.name}/boards/`).create("7", { title: "Plan" });
+    if (hasGuard) await createGuard();
+    await untilSynced(ann.copy);
+    ann.connect(0, "offline");
+    if (!hasGuard) await createGuard();
+    for (const id of ["1", "2"]) await update(cards, id, { pin: null });
+    await ann.copy.share(ann.board(), bob.member, "read");
+    // Bob reads after each request of Ann, as if her line broke there.
+    const seen = [];
+    const forward = ann.forward.bind(ann);
+    ann.forward = async (url, request) => {
+      const response = await forward(url, request);
+      if (url.pathname === "/v1/merge") seen.push((await bob.request("GET", `/v1/maps?prefix=${ann.board()}`)).text);
+      return response;
+    };
+    ann.connect();
+    await untilSynced(ann.copy);
+    assert.doesNotMatch(seen.join(), /private/);
+    assert.match(seen.at(-1), /"title"/);
+  }
+});
+
+test("a revocation wins over a later write that has not seen it, until the owner shares again", async (t) => {
+  const revocations = [
+    (share) => share("none"),
+    (_, guard, member) => site.admin().maps.put(guard, { members: { [member]: "none" } }),
+  ];
+  for (const revoke of revocations) {
+    const { ann, bob, board, share } = await sharedBoard(t);
+    const guard = board.slice(0, -1);
+    await site.cluster.heal();
+    await site.cluster.cut("node-2");
+    await revoke(share, guard, bob.member);
+    const backend = site.admin(1).maps;
+    await backend.put(guard, { ...(await backend.get(guard)), title: "Renamed" });
+    await site.cluster.heal();
+    const status = async () => (await bob.request("GET", `/v1/maps/${board}1`)).status;
+    assert.equal(await status(), 403);
+    await backend.put(guard, { ...(await backend.get(guard)), title: "Renamed again" });
+    await site.cluster.heal();
+    assert.equal(await status(), 403);
+    await untilSynced(ann.copy);
+    await share("write");
+    assert.equal(await status(), 200);
+  }
+});
+
+test("a revocation does not bring a deleted guard back", async (t) => {
+  for (const isOnline of [true, false]) {
+    const { ann, bob, board } = await sharedBoard(t, "read");
+    const guard = board.slice(0, -1);
+    await site.cluster.heal();
+    await site.cluster.cut("node-2");
+    await site.admin(1).maps.patch(guard, { members: { [bob.member]: "write" } });
+    await site.admin().maps.delete(guard);
+    if (!isOnline) await site.cluster.heal();
+    await untilSynced(ann.copy);
+    if (isOnline) await ann.client.maps.patch(guard, { members: { "sub:cy": "none" } });
+    else await ann.copy.share(board, "sub:cy", "none");
+    await untilSynced(ann.copy);
+    await site.cluster.heal();
+    assert.equal(await site.admin().maps.get(guard), undefined);
+    assert.equal((await bob.request("GET", `/v1/maps/${board}1`)).status, 403);
+  }
+});
+
 test("a revocation takes its member out of an older edit that is still pending", async (t) => {
   const { ann, bob, board, share } = await sharedBoard(t, "read");
   const guard = board.slice(0, -1);

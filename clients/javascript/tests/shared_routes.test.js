@@ -1,7 +1,9 @@
 // A share gives one folder on every route, and nothing else (invariant 45).
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
+import { request as httpRequest } from "node:http";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
@@ -221,6 +223,36 @@ for (const layout of [[], ["--replication-factor=2"]])
       assert.deepEqual(statuses, ["applied", "over_quota", "applied", "over_quota"]);
     });
 
+    test("a share that ends while a request waits gives that request nothing", async (t) => {
+      const { writer, reader, board, guard } = await boards(t);
+      const { maps, counters } = site.admin();
+      const headers = { Authorization: `Bearer ${writer.token}`, "Content-Type": "application/json", Expect: "100-continue" };
+      const slow = httpRequest(`${site.cluster.urls[0]}/v1/maps/${board}1`, { method: "PATCH", headers });
+      slow.flushHeaders();
+      // The node asks for the body after it has read the guard.
+      await once(slow, "continue");
+      const counter = `/v1/counters/${encodeURIComponent(`${board}late`)}`;
+      const waiting = reader.request("GET", `${counter}?at-least=7&wait=30s`);
+      await reader.request("GET", counter);
+      await maps.patch(guard, { members: { [writer.member]: "none", [reader.member]: "none" } });
+      await site.cluster.heal();
+      await counters.increment(`${board}late`, 7);
+      const [response] = await once(slow.end('{"text":"late"}'), "response");
+      response.resume();
+      assert.deepEqual([response.statusCode, (await waiting).status], [403, 403]);
+      assert.notEqual((await maps.get(`${board}1`))?.text, "late");
+    });
+
+    test("a purge of the owner names the shared folders, and needs a flag for them", async (t) => {
+      const { ann, board } = await boards(t);
+      const purge = (shared = false) =>
+        site.admin().request("POST", "/v1/admin/users/purge", { json: { user: ann.name, shared } });
+      await assert.rejects(purge(), (/** @type {any} */ error) => error.status === 409 && error.message.includes(board));
+      assert(await site.admin().maps.get(`${board}1`));
+      await purge(true);
+      assert.equal(await site.admin().maps.get(`${board}1`), undefined);
+    });
+
     test("only a verified address counts, and only its ASCII letters are lowered", async (t) => {
       const { board, guard } = await boards(t);
       await site.admin().maps.patch(guard, { members: { "email:kim@example.org": "read", "name:kim": "read" } });
@@ -234,7 +266,7 @@ for (const layout of [[], ["--replication-factor=2"]])
         { name: "kim" },
       ])
         statuses.push((await new User(t, site.cluster, claims).request("GET", `/v1/maps/${board}1`)).status);
-      assert.deepEqual(statuses, [200, 403, 403, 403, 403]);
+      assert.deepEqual(statuses, [200, 403, 200, 403, 403]);
     });
 
     test("a schema that ends in * applies to one level, and a member is a user for it", async (t) => {
@@ -327,6 +359,52 @@ test("a damaged guard gives 503, and no denial", async (t) => {
       assert.match(await response.text(), /problem-type:grapevine:damaged/);
       assert.equal(response.status, 503, path);
     }
+});
+
+test("an address in a prefix counts only if the claim of the setting verifies it", async (t) => {
+  const { node, admin } = await startWithGuard(t, { title: "Plan" });
+  await admin.kv.put("inbox/bob@example.org/1", "private");
+  const login = await trustLogin(temporaryPath());
+  const proofs = [{}, { email_verified: false }, { email_verified: true }, { email_verified: "true" }, { xms_edov: true }];
+  for (const [flags, expected] of [
+    [[], [403, 403, 200, 200, 403]],
+    [["--jwt-email-verified=xms_edov"], [403, 403, 403, 403, 200]],
+    [["--jwt-email-verified=always"], [200, 200, 200, 200, 200]],
+  ]) {
+    await node.kill("SIGTERM");
+    await node.start([...login, "--jwt-read=inbox/{email}/", ...flags]);
+    const read = async (proof) => {
+      const headers = { Authorization: `Bearer ${signJwt("eve", { email: "bob@example.org", ...proof })}` };
+      return (await fetch(`${node.url}/v1/kv/inbox/bob@example.org/1`, { headers })).status;
+    };
+    assert.deepEqual(await Promise.all(proofs.map(read)), expected);
+  }
+});
+
+test("the owner can still write after all that a member has stored is deleted", async (t) => {
+  const login = await trustLogin(temporaryPath());
+  const sharing = [
+    "--jwt-write=users/{sub}/",
+    "--jwt-share=users/*/boards/*/",
+    "--user-quota-mib=1",
+    "--remember-deletions-mib=1",
+  ];
+  const fieldsOf = (count, nameBytes) =>
+    Object.fromEntries(Array.from({ length: count }, (_, index) => [String(index).padStart(nameBytes, "n"), 1]));
+  for (const fields of [fieldsOf(1, 1), fieldsOf(50, 1), fieldsOf(20, 200)]) {
+    const { node } = await startWithGuard(t, { members: { "sub:bob": "write" } });
+    await node.kill("SIGTERM");
+    await node.start([...login, ...sharing]);
+    const [ann, bob] = ["ann", "bob"].map((name) => new Grapevine({ nodes: node.url, token: signJwt(name) }));
+    const keyOf = (/** @type {number} */ index) => `users/ann/boards/7/${index}`;
+    let count = 0;
+    await assert.rejects(async () => {
+      for (; ; count++) await bob.maps.put(keyOf(count), fields);
+    }, /for the members/);
+    assert(count > 10, `a member has stored only ${count} maps`);
+    for (let index = 0; index < count; index++) await ann.maps.delete(keyOf(index));
+    await ann.maps.put("users/ann/own", { text: "x".repeat(20_000) });
+  }
 });
 
 test("a user who may write no key stores no idempotency key", async (t) => {

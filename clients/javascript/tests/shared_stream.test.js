@@ -94,7 +94,7 @@ test("a wrong or forbidden subscription ends alone", async (context) => {
   const allowed = follow("news");
   const narrowed = [follow("secret"), follow({ collection: "kv" })];
   for (const { connected } of [allowed, ...narrowed]) await connected();
-  reader.token = (await writer.tokens.create({ role: "read", collection: "topics", prefix: "news" })).token;
+  reader.token = (await writer.tokens.create({ role: "read", collection: "topics", prefix: "news*" })).token;
   const refused = [...narrowed, follow("other", { since: 0 }), follow({ collection: "none" }), follow({ since: "wrong" })];
   await post("1");
   await until(() => refused.every(({ subscription }) => subscription.isClosed), "they end");

@@ -46,7 +46,13 @@ export class User {
   constructor(t, cluster, claims) {
     this.cluster = cluster;
     this.token = signJwt(this.name, claims);
-    this.client = new Grapevine({ nodes: `http://${this.name}`, token: this.token, rounds: 1, timeoutMs: 60_000 });
+    this.client = new Grapevine({
+      nodes: `http://${this.name}`,
+      token: this.token,
+      allowPlaintext: true,
+      rounds: 1,
+      timeoutMs: 60_000,
+    });
     users.set(this.name, this);
     t.after(() => this.copy?.close());
   }

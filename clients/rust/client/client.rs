@@ -76,11 +76,13 @@ impl ClientOptions {
     ///
     /// # Errors
     /// [`NoNode`](crate::ClientError::NoNode) without a node, and
-    /// [`Options`](crate::ClientError::Options) if TLS cannot be set up.
+    /// [`Options`](crate::ClientError::Options) if TLS cannot be set up, or if the access token
+    /// would cross a network in clear: see [`Self::allow_plaintext`].
     pub fn connect(self) -> Result<Client> {
         if self.nodes.is_empty() {
             return Err(ClientError::NoNode);
         }
+        self.check_plaintext()?;
         let transport = Transport::http(&self)?;
         Ok(Client::with_transport(self, transport))
     }

@@ -6,7 +6,7 @@ use grapevine_api::WriteConcern;
 use hyper::header::HeaderValue;
 
 use crate::{
-    connection::address::NodeAddress,
+    connection::address::{NodeAddress, without_password},
     error::{ClientError, Result},
 };
 
@@ -38,6 +38,7 @@ pub struct ClientOptions {
     /// it.
     pub(super) authorization: Option<HeaderValue>,
     pub(super) authorities: Option<Vec<u8>>,
+    allows_plaintext: bool,
 }
 
 impl Default for ClientOptions {
@@ -50,6 +51,7 @@ impl Default for ClientOptions {
             write_concern: None,
             authorization: None,
             authorities: None,
+            allows_plaintext: false,
         }
     }
 }
@@ -62,7 +64,7 @@ impl ClientOptions {
     pub fn node(mut self, address: &str) -> Result<Self> {
         if self.nodes.len() == MAX_NODES {
             return Err(ClientError::Address {
-                address: address.to_owned(),
+                address: without_password(address),
                 why: "a client can have at most 64 nodes",
             });
         }
@@ -130,6 +132,28 @@ impl ClientOptions {
     pub fn authorities(mut self, pem: Vec<u8>) -> Self {
         self.authorities = Some(pem);
         self
+    }
+
+    /// Allows the access token to go to other machines over `http://`, where anyone on the network
+    /// path can read it. The default is false. Such a node needs the setting `allow_plaintext`.
+    #[must_use]
+    pub const fn allow_plaintext(mut self, allows: bool) -> Self {
+        self.allows_plaintext = allows;
+        self
+    }
+
+    /// Refuses to send the access token over a network in clear.
+    pub(super) fn check_plaintext(&self) -> Result<()> {
+        let is_exposed = |node: &&NodeAddress| !node.is_encrypted() && !node.is_loopback();
+        match self.nodes().find(is_exposed) {
+            Some(node) if self.authorization.is_some() && !self.allows_plaintext => {
+                Err(ClientError::Options(format!(
+                    "the access token is not sent to {node}, because anyone on the network path \
+                     could read it; use https://, or allow_plaintext (--allow-plaintext)"
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
+use grapevine_node::SelfSigned;
 use time::{Duration, OffsetDateTime};
 
 use crate::terminal::Destination;
@@ -43,18 +43,12 @@ impl Cert {
     /// Runs the command.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let Self::New(New { hosts, cert, key }) = self;
-        let mut params =
-            CertificateParams::new(hosts).context("a host must be a DNS name or an IP address")?;
         let now = OffsetDateTime::now_utc();
-        params.not_before = now - Duration::DAY;
-        params.not_after = now + VALID_FOR;
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let name = &mut params.distinguished_name;
-        name.push(DnType::CommonName, "Grapevine test certificate");
-        let pair = KeyPair::generate()?;
-        let signed = params.self_signed(&pair)?;
+        let validity = now - Duration::DAY..now + VALID_FOR;
+        let signed = SelfSigned::new("Grapevine test certificate", hosts, validity)
+            .context("a host must be a DNS name or an IP address")?;
         let mut cert = Destination::create_new(&cert)?;
-        Destination::create_new(&key)?.save_text(&pair.serialize_pem())?;
-        cert.save_text(&signed.pem())
+        Destination::create_new(&key)?.save_text(&signed.key)?;
+        cert.save_text(&signed.certificate)
     }
 }

@@ -37,12 +37,12 @@ const MAX_SHOWN_TOKEN_CHARS: usize = 200;
 pub(crate) enum Bundle {
     /// Write a token that names all data of a node
     #[command(
-        after_help = "Example:\n  grapevine bundle token --node http://ship:7801 -o ship.token"
+        after_help = "Example:\n  grapevine bundle token --node https://ship:7801 -o ship.token"
     )]
     Token(BundleTokenArgs),
     /// Write the data of a node to a file, or only the data that is newer than a token
     #[command(
-        after_help = "Example:\n  grapevine bundle export --node http://home:7801 --since ship.token -o for-the-ship"
+        after_help = "Example:\n  grapevine bundle export --node https://home:7801 --since ship.token -o for-the-ship"
     )]
     Export(Export),
     /// Import a file into a node
@@ -54,7 +54,7 @@ pub(crate) enum Bundle {
     ///
     /// A file that only --secret-file opens brings its data, but no access tokens and members.
     #[command(
-        after_help = "Example:\n  grapevine bundle import for-the-ship --node http://ship:7801"
+        after_help = "Example:\n  grapevine bundle import for-the-ship --node https://ship:7801"
     )]
     Import(Import),
 }

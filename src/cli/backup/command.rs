@@ -31,7 +31,7 @@ const NOT_COUNTED: &str = "the node does not count this backup";
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("target").required(true),
-    after_help = "Examples:\n  grapevine backup --node http://home:7801 -o monday.backup\n  \
+    after_help = "Examples:\n  grapevine backup --node https://home:7801 -o monday.backup\n  \
         grapevine backup --dir backups --keep 7"
 )]
 pub(crate) struct Backup {

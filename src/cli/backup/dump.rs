@@ -45,7 +45,7 @@ const MEMBERS_BYTES_PER_LINE: usize = 1_024 * 1_024;
 /// history or conflicts. To copy a node completely, use `backup`. To read a dump, use `load`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  grapevine dump -o everything.jsonl\n  grapevine dump --node http://ship:7801 | jq .contact.name"
+    after_help = "Examples:\n  grapevine dump -o everything.jsonl\n  grapevine dump --node https://ship:7801 | jq .contact.name"
 )]
 pub(crate) struct Dump {
     #[command(flatten)]

@@ -98,6 +98,7 @@ impl DevOptions {
         }
         // The path may not be text.
         config.data = self.data.join(name(index));
+        config.is_playground = true;
         if config.failover_urls.is_empty() {
             // Peers can join only from this machine.
             config.failover_urls.push("*".to_owned());

@@ -126,7 +126,8 @@ impl Purges {
     ) -> Result<(), ServiceError> {
         let now_ms = self.jobs.local.now_ms();
         let mut shared: Vec<String> = Vec::new();
-        for prefix in BTreeSet::from_iter(ranges.iter().map(|range| &range.prefix)) {
+        let prefixes: BTreeSet<_> = ranges.iter().map(|range| &range.prefix).collect();
+        for prefix in prefixes {
             let mut request = first_page(prefix, ENTITIES_PER_STEP);
             loop {
                 let folders = Arc::clone(&self.folders);

@@ -138,7 +138,8 @@ settings! {
     ["TLS"]
     /// Certificate chain for TLS, in PEM; read again when it changes
     ///
-    /// Default: none: no TLS
+    /// Default: `cert.pem` in the setup directory, which the node makes if it listens beyond
+    /// loopback; otherwise no TLS
     #[serde(skip)]
     tls_cert: Option<PathBuf>, "FILE", path("file");
     /// Private key of the certificate, in PEM; read again when it changes
@@ -246,6 +247,9 @@ settings! {
     /// Refuse clients without an access token also on loopback, and also while the node knows no
     /// token; `init` and a join set it
     require_token: bool = false, "BOOL", switch();
+    /// Serve HTTP and Redis without TLS also to other machines; anyone on the network path can then
+    /// read the access tokens and the data
+    allow_plaintext: bool = false, "BOOL", switch();
     /// Allow addresses other than loopback without any protection
     insecure: bool = false, "BOOL", switch();
     /// What is logged under the target `audit`: nothing (off), changes that need an admin token and
@@ -326,6 +330,10 @@ settings! {
     /// the program `grapevine` always uses all that it has.
     #[serde(skip)]
     features: FeatureSet;
+    /// True for a node of `grapevine dev`, which proxies and all pages of this machine may use
+    /// without a token.
+    #[serde(skip)]
+    is_playground: bool;
     /// Time between two gossip rounds. Only tests change it.
     #[serde(skip)]
     gossip_interval_ms: u64 = 10_000;
@@ -361,6 +369,18 @@ impl NodeConfig {
     pub fn is_local(&self) -> bool {
         let mut addresses = [Some(self.http), self.redis].into_iter().flatten();
         addresses.all(|address| address.ip().is_loopback())
+    }
+
+    /// Returns true if the node serves TLS with a certificate of its own making.
+    #[must_use]
+    pub fn uses_own_certificate(&self) -> bool {
+        self.tls_cert.is_none() && !self.is_local()
+    }
+
+    /// Returns true if clients on other machines need no TLS.
+    #[must_use]
+    pub const fn allows_plaintext(&self) -> bool {
+        self.allow_plaintext || self.insecure
     }
 
     /// Returns true if a peer needs neither a secret nor a key.
@@ -473,7 +493,8 @@ impl NodeConfig {
             return Err(ConfigError::Needs {
                 given: "`require_token`",
                 needed: "a cluster secret or the key of a leaf; if this node has lost it, start \
-                         it with --join and a new invitation",
+                         it with --join and a new invitation; if it never had one, run \
+                         `grapevine init`",
             });
         }
         if self.discover && self.accepts_any_peer() {

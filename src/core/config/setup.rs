@@ -65,6 +65,18 @@ impl SetupDir {
         self.0.join("token")
     }
 
+    /// The certificate that the node has made for itself.
+    #[must_use]
+    pub fn certificate(&self) -> PathBuf {
+        self.0.join("cert.pem")
+    }
+
+    /// The private key of [`Self::certificate`].
+    #[must_use]
+    pub fn certificate_key(&self) -> PathBuf {
+        self.0.join("key.pem")
+    }
+
     /// The default of `join_file`.
     #[must_use]
     pub fn invitation(&self) -> PathBuf {

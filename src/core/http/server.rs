@@ -57,7 +57,9 @@ use crate::{
     router::assemble,
     routes::FeatureRoutes,
     server::{
-        budgeted_response::is_small, departure::WatchedStream, headers::MAX_HEADER_BYTES,
+        budgeted_response::is_small,
+        departure::WatchedStream,
+        headers::{MAX_HEADER_BYTES, add_security_headers},
         tracked_body::TrackedBody,
     },
     state::HttpState,
@@ -70,9 +72,13 @@ const MAX_BUFFER_BYTES: usize = 128 * 1_024;
 /// client that is refused while it sends then gets the response, not a reset (RFC 9112, 9.6).
 const LINGER: Duration = Duration::from_secs(2);
 
-/// The paths that a TLS port also serves without TLS. They need no token, and the health checks of
-/// containers know neither the certificate nor its name.
-const PROBES: [&str; 2] = ["/healthz", "/readyz"];
+/// The paths that need neither TLS nor a token. The health checks of containers know no
+/// certificate, and the WebSocket of a leaf has its own encryption.
+const PLAIN_PATHS: [&str; 3] = ["/healthz", "/readyz", "/v1/peer"];
+
+/// An extension of a request whose connection has TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Encrypted;
 
 /// Serves the API, with the routes of `features`, until `shutdown` is cancelled. While the node
 /// drains, `/readyz` says that it is shutting down, and each connection is closed after its next
@@ -88,6 +94,7 @@ pub fn serve(
     let server = Server {
         listener,
         tls: state.tls.clone(),
+        allows_plaintext: state.allows_plaintext,
         times: state.limits.drain,
         draining: state.draining.clone(),
         closing: state.local.closing.clone(),
@@ -120,17 +127,27 @@ async fn connection(accepted: IncomingConnection, state: Arc<HttpState>, router:
         permit: Arc::clone(&accepted.permit),
     });
     let handler = move |request| handle_request(Arc::clone(&context), request);
+    let encrypted = {
+        let handler = handler.clone();
+        move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(Encrypted);
+            handler(request)
+        }
+    };
     match accepted.open().await {
         Some(NegotiatedStream::Http2(stream)) => {
-            http2::serve(stream, handler, closing, headers_within).await;
+            http2::serve(stream, encrypted, closing, headers_within).await;
         }
-        Some(NegotiatedStream::Ready(stream)) => {
+        Some(NegotiatedStream::Encrypted(stream)) => {
+            serve_connection(stream, encrypted, closing, headers_within).await;
+        }
+        Some(NegotiatedStream::Plain(stream)) => {
             serve_connection(stream, handler, closing, headers_within).await;
         }
-        Some(NegotiatedStream::WithoutTls(stream)) => {
+        Some(NegotiatedStream::NeedsTls(stream)) => {
             let handler = move |request: Request<Incoming>| {
-                let is_probe = PROBES.contains(&request.uri().path());
-                let response = is_probe.then(|| Box::pin(handler(request)));
+                let is_exempt = PLAIN_PATHS.contains(&request.uri().path());
+                let response = is_exempt.then(|| Box::pin(handler(request)));
                 async move {
                     match response {
                         Some(response) => response.await,
@@ -144,10 +161,13 @@ async fn connection(accepted: IncomingConnection, state: Arc<HttpState>, router:
     }
 }
 
-/// Answers a plain HTTP request on a TLS port.
+/// Refuses a request without TLS. The status is 503, so that a local copy keeps its edits: one of
+/// 0.7.0 takes a 400 for a rejected edit, and a 403 for a complete download.
 fn use_https() -> Response<Body> {
-    let detail = "this port speaks HTTP over TLS: use https:// instead of http://";
-    let mut response = Problem::new(ProblemKind::MalformedRequest, detail).into_response();
+    let detail = "this node serves other machines only over TLS: use https:// instead of http://, \
+                  or set `allow_plaintext` on the node";
+    let mut response = Problem::new(ProblemKind::Unavailable, detail).into_response();
+    add_security_headers(response.headers_mut(), false);
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(header::CONNECTION, close);
     response

@@ -9,7 +9,11 @@ use std::{
     time::Duration,
 };
 
-use axum::{body::Bytes, http::HeaderMap, response::Response};
+use axum::{
+    body::Bytes,
+    http::{HeaderMap, HeaderValue},
+    response::Response,
+};
 use grapevine_api::WriteBody;
 use grapevine_config::NodeConfig;
 use grapevine_model::EntityId;
@@ -127,6 +131,12 @@ pub struct HttpState {
     pub(super) proxies: TrustedProxies,
     /// TLS, if HTTP uses it.
     pub tls: Option<Arc<Tls>>,
+    /// True if the node has made its certificate itself.
+    pub has_own_certificate: bool,
+    /// True if clients on other machines need no TLS.
+    pub allows_plaintext: bool,
+    /// True if proxies and all pages of this machine may use the node while it needs no token.
+    pub is_open_on_purpose: bool,
     pub(super) request_memory: RequestMemory,
     pub(super) response_memory: ResponseMemory,
     /// For the responses that needed no access token.
@@ -165,6 +175,9 @@ impl HttpState {
             service,
             proxies: TrustedProxies::default(),
             tls: None,
+            has_own_certificate: false,
+            allows_plaintext: false,
+            is_open_on_purpose: false,
             limits,
             spool: env::temp_dir(),
             cors: Cors::default(),
@@ -196,6 +209,13 @@ impl HttpState {
     pub fn trusting(mut self, networks: Vec<IpNet>) -> Self {
         self.proxies = TrustedProxies::new(networks);
         self
+    }
+
+    /// Returns the value of `Access-Control-Allow-Origin`, if the page of a request may use the API.
+    pub(crate) fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
+        // A page has no token unless somebody has given it one.
+        let allows_this_machine = || self.is_open_on_purpose || !self.clients.is_open();
+        self.cors.allowed(headers, allows_this_machine)
     }
 
     /// Returns the result of a write, whether the core or a feature made `reply`.

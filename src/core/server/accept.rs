@@ -75,6 +75,8 @@ pub struct Server {
     pub listener: TcpListener,
     /// TLS, if the server uses it.
     pub tls: Option<Arc<Tls>>,
+    /// If false, a server with TLS serves only clients on loopback without it.
+    pub allows_plaintext: bool,
     /// How the server shuts down.
     pub times: DrainTimes,
     /// Cancelled when the shutdown begins.
@@ -93,6 +95,7 @@ pub struct IncomingConnection {
     pub closing: CancellationToken,
     stream: TcpStream,
     tls: Option<Arc<Tls>>,
+    allows_plaintext: bool,
 }
 
 /// The bytes of a connection, encrypted or not.
@@ -100,12 +103,14 @@ pub(crate) type Stream = ReadDeadline<Either<Box<TlsStream<TcpStream>>, TcpStrea
 
 /// A connection that is ready for requests.
 pub enum NegotiatedStream {
-    /// The client speaks TLS if the server does.
-    Ready(Stream),
+    /// The client speaks TLS.
+    Encrypted(Stream),
     /// The same, and the client chose HTTP/2 in the TLS handshake.
     Http2(Stream),
-    /// The client speaks without TLS to a server that needs it.
-    WithoutTls(Stream),
+    /// The client speaks without TLS, and may do so.
+    Plain(Stream),
+    /// The client speaks without TLS, but needs it.
+    NeedsTls(Stream),
 }
 
 impl Server {
@@ -129,6 +134,7 @@ impl Server {
         let Self {
             listener,
             tls,
+            allows_plaintext,
             times,
             draining,
             closing,
@@ -178,6 +184,7 @@ impl Server {
                 closing: closing.child_token(),
                 stream,
                 tls: tls.clone(),
+                allows_plaintext: allows_plaintext || client.ip().to_canonical().is_loopback(),
             });
             // Two tasks, so that the token is not polled each time the connection is.
             let served = AbortOnDropHandle::new(tasks.spawn(served));
@@ -235,19 +242,25 @@ impl IncomingConnection {
         }
         let bounded = |stream| ReadDeadline::new(stream, READ_WITHIN);
         let Some(tls) = self.tls else {
-            return Some(NegotiatedStream::Ready(bounded(Either::Right(stream))));
+            return Some(NegotiatedStream::Plain(bounded(Either::Right(stream))));
         };
-        match closing.run_until_cancelled(tls.accept(stream)).await? {
+        match closing
+            .run_until_cancelled(tls.accept(stream, self.allows_plaintext))
+            .await?
+        {
             Ok(Either::Left(stream)) => {
                 let opened = if is_http2(&stream) {
                     NegotiatedStream::Http2
                 } else {
-                    NegotiatedStream::Ready
+                    NegotiatedStream::Encrypted
                 };
                 Some(opened(bounded(Either::Left(Box::new(stream)))))
             }
+            Ok(Either::Right(stream)) if self.allows_plaintext => {
+                Some(NegotiatedStream::Plain(bounded(Either::Right(stream))))
+            }
             Ok(Either::Right(stream)) => {
-                Some(NegotiatedStream::WithoutTls(bounded(Either::Right(stream))))
+                Some(NegotiatedStream::NeedsTls(bounded(Either::Right(stream))))
             }
             Err(error) => {
                 tracing::debug!(%client, %error, "a TLS handshake failed");

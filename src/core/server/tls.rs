@@ -34,7 +34,7 @@ use rustls::{
 };
 use tokio::{
     net::TcpStream,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout_at},
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::either::Either;
@@ -168,19 +168,20 @@ impl Tls {
     pub(crate) async fn accept(
         &self,
         stream: TcpStream,
+        allows_plaintext: bool,
     ) -> io::Result<Either<TlsStream<TcpStream>, TcpStream>> {
-        let accepted = async {
-            let mut first = [0];
-            stream.peek(&mut first).await?;
-            if first[0] != HANDSHAKE {
-                return Ok(Either::Right(stream));
-            }
-            let handshake = self.acceptor.accept(stream).await;
-            handshake.map(Either::Left).map_err(failed_handshake)
-        };
-        timeout(self.handshake_within, accepted)
-            .await
-            .unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into()))
+        let deadline = Instant::now() + self.handshake_within;
+        let mut first = [0];
+        match timeout_at(deadline, stream.peek(&mut first)).await {
+            // A pool of Redis connections is silent until it has a command. A TLS client is not.
+            Err(_) if allows_plaintext => {}
+            peeked => drop(peeked??),
+        }
+        if first[0] != HANDSHAKE {
+            return Ok(Either::Right(stream));
+        }
+        let handshake = timeout_at(deadline, self.acceptor.accept(stream)).await?;
+        handshake.map(Either::Left).map_err(failed_handshake)
     }
 
     /// Reads the files again every few seconds, for ever.

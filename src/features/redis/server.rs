@@ -34,6 +34,7 @@ pub fn serve(
     let server = Server {
         listener,
         tls,
+        allows_plaintext: config.allows_plaintext(),
         times: DrainTimes::from_ms(config.drain_notice_ms, config.drain_timeout_ms),
         draining: CancellationToken::new(),
         closing: service.local.closing.clone(),
@@ -55,12 +56,17 @@ async fn connection(
     let closing = accepted.closing.clone();
     let permit = accepted.permit.clone();
     let ended = match accepted.open().await {
-        Some(NegotiatedStream::Ready(stream) | NegotiatedStream::Http2(stream)) => {
+        Some(
+            NegotiatedStream::Encrypted(stream)
+            | NegotiatedStream::Http2(stream)
+            | NegotiatedStream::Plain(stream),
+        ) => {
             let connection = Connection::new(stream, client, permit);
             connection.serve(&closing).await
         }
-        Some(NegotiatedStream::WithoutTls(mut stream)) => {
-            let error = b"-ERR this port needs TLS; use rediss:// instead of redis://\r\n";
+        Some(NegotiatedStream::NeedsTls(mut stream)) => {
+            let error = b"-ERR this port needs TLS; use rediss:// instead of redis://, or set \
+                allow_plaintext on the node\r\n";
             match stream.write_all(error).await {
                 Ok(()) => close_gracefully(stream).await,
                 Err(error) => Err(error),

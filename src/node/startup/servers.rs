@@ -5,7 +5,7 @@ use std::{net::SocketAddr, ops::Deref, sync::Arc};
 use grapevine_cluster::transport::NetworkSwitch;
 use grapevine_config::NodeConfig;
 use grapevine_http as http;
-use grapevine_server::{Tls, TlsError, max_connections};
+use grapevine_server::{Tls, max_connections};
 use grapevine_util::{
     clock::{SystemClock, WallClock},
     future::BoxFuture,
@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{addresses::Addresses, running::prepare};
-use crate::{NodeCore, NodeError, leaf::websocket};
+use crate::{NodeCore, NodeError, create_own_certificate, leaf::websocket};
 
 /// A running node that serves clients. Stop it with [`Self::shutdown`].
 #[derive(Debug)]
@@ -79,10 +79,15 @@ impl Node {
         }
         let (state, mut routes) = core.http_parts();
         routes.push(websocket::routes(&core.node));
+        let has_own_certificate = config.uses_own_certificate();
+        let allows_plaintext = config.allows_plaintext();
         let mut state = state
             .allowing(config.cors_origins)
             .trusting(config.trusted_proxies);
         state.tls = tls;
+        state.has_own_certificate = has_own_certificate;
+        state.allows_plaintext = allows_plaintext;
+        state.is_open_on_purpose = config.insecure || config.is_playground;
         let serving = http::serve(bound.http, state, routes, stopping.clone());
         servers.push(tokio::spawn(serving));
         tracing::info!(
@@ -138,10 +143,16 @@ impl Deref for Node {
     }
 }
 
-/// Opens the TLS certificate, if the settings name one.
-fn tls(config: &NodeConfig) -> Result<Option<Arc<Tls>>, TlsError> {
-    let (Some(cert), Some(key)) = (&config.tls_cert, &config.tls_key) else {
-        return Ok(None);
+/// Opens the certificate that the settings name, or else that of the node, if it needs one.
+fn tls(config: &NodeConfig) -> Result<Option<Arc<Tls>>, NodeError> {
+    let tls = match (&config.tls_cert, &config.tls_key) {
+        (Some(cert), Some(key)) => Tls::open(cert, key)?,
+        _ if config.uses_own_certificate() => {
+            create_own_certificate(config)?;
+            let setup = config.setup();
+            Tls::open(&setup.certificate(), &setup.certificate_key())?
+        }
+        _ => return Ok(None),
     };
-    Tls::open(cert, key).map(|tls| Some(Arc::new(tls)))
+    Ok(Some(Arc::new(tls)))
 }

@@ -101,7 +101,7 @@ async fn a_limited_token_cannot_undo_a_merge_with_a_contact_outside_its_limit() 
         None,
     )
     .await;
-    let draft = json!({"role": "write", "collection": "contacts", "prefix": "mine"});
+    let draft = json!({"role": "write", "collection": "contacts", "prefix": "mine*"});
     let limited = token_of(&world.token(&admin, draft).await);
     for (method, path) in [("POST", "undo"), ("POST", "unmerge/yours")] {
         let path = format!("/v1/contacts/mine/{path}");

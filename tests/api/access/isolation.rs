@@ -52,7 +52,7 @@ async fn json_that_is_too_deep_or_has_too_many_parts_is_refused() {
 async fn tokens_of_public_pages_leave_permits_for_other_listeners() {
     let world = World::set(|config| config.max_listeners = 10).await;
     let admin = world.first().await;
-    let page = world.limited(&admin, "add", "counters", "visits").await;
+    let page = world.limited(&admin, "add", "counters", "visits*").await;
     let mut open = Vec::new();
     for _ in 0..5 {
         open.push(Events::open(world.request(0, &page, "GET", "/v1/watch")).await);

@@ -67,14 +67,14 @@ async fn lists_show_only_what_the_token_allows() {
         keys(&list(&kv, "/v1/kv?prefix=yours/").await, "key"),
         [""; 0]
     );
-    let counters = world.limited(&admin, "read", "counters", "mine").await;
+    let counters = world.limited(&admin, "read", "counters", "mine*").await;
     assert_eq!(
         keys(&list(&counters, "/v1/counters").await, "key"),
         ["mine-a"]
     );
-    let topics = world.limited(&admin, "read", "topics", "mine").await;
+    let topics = world.limited(&admin, "read", "topics", "mine*").await;
     assert_eq!(keys(&list(&topics, "/v1/topics").await, "key"), ["mine-a"]);
-    let contacts = world.limited(&admin, "read", "contacts", "mine").await;
+    let contacts = world.limited(&admin, "read", "contacts", "mine*").await;
     let some = list(&contacts, "/v1/contacts?fields=name").await;
     assert_eq!(keys(&some, "id"), ["mine-a"]);
     assert!(!some.to_string().contains("yours"));

@@ -199,20 +199,42 @@ async fn the_client_is_sent_compressed_and_once() {
 }
 
 #[tokio::test]
-async fn a_page_of_this_machine_may_use_a_node_on_this_machine() {
+async fn an_open_node_refuses_proxies_and_other_pages_of_this_machine_unless_it_is_meant_to_be_open()
+ {
+    const PAGE: &str = "http://localhost:5173";
+    let statuses = async |world: &World, token: &str| {
+        let mut statuses = Vec::new();
+        for (name, value) in [
+            ("origin", PAGE),
+            ("x-forwarded-for", "192.0.2.1"),
+            ("forwarded", "for=192.0.2.1"),
+        ] {
+            for (method, path) in [("GET", "/v1/kv"), ("POST", "/v1/counters/a/increment")] {
+                let request = world.request(0, token, method, path);
+                let response = send(request.header(name, value)).await;
+                let is_readable = response
+                    .headers()
+                    .contains_key("access-control-allow-origin");
+                assert_eq!(is_readable, name == "origin" && response.status() == 200);
+                statuses.push(response.status().as_u16());
+            }
+        }
+        statuses
+    };
     let world = World::with_nodes(1).await;
-    let count = world.request(0, "", "POST", "/v1/counters/visits/increment");
-    let count = send(count.header("origin", "http://localhost:5173")).await;
-    assert_eq!(count.status().as_u16(), 200);
-    assert_eq!(
-        count.headers()["access-control-allow-origin"],
-        "http://localhost:5173"
-    );
+    assert_eq!(statuses(&world, "").await, [403, 403, 503, 503, 503, 503]);
+    assert_eq!(statuses(&world, &world.first().await).await, [200; 6]);
+    let named = World::set(|config| config.cors_origins = vec![PAGE.to_owned()]).await;
+    assert_eq!(statuses(&named, "").await, [200, 200, 503, 503, 503, 503]);
+    let insecure = World::set(|config| config.insecure = true).await;
+    assert_eq!(statuses(&insecure, "").await, [200; 6]);
+    let dev = World::set(|config| config.is_playground = true).await;
+    assert_eq!(statuses(&dev, "").await, [200; 6]);
 }
 
 #[tokio::test]
 async fn only_a_plain_path_of_a_proxy_is_put_in_front_of_a_location() {
-    let world = World::set(|_| {}).await;
+    let world = World::set(|config| config.insecure = true).await;
     let long = "/a".repeat(65);
     let plain = [("/gv", "/gv"), ("/apps/gv-1/", "/apps/gv-1")];
     let ignored = [

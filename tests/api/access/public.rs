@@ -138,7 +138,7 @@ async fn a_ticket_opens_live_streams_on_every_node_and_nothing_else() {
 async fn the_key_of_a_batch_belongs_to_its_token() {
     let world = World::set(|_| {}).await;
     let admin = world.first().await;
-    let page = world.limited(&admin, "add", "counters", "visits").await;
+    let page = world.limited(&admin, "add", "counters", "visits*").await;
     let count =
         |by| json!({"collection": "counters", "op": "increment", "key": "visits", "by": by});
     for token in [&page, &admin, &page, &admin] {

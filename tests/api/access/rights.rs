@@ -238,7 +238,7 @@ async fn every_operation_checks_the_rights_of_its_token() {
             }
         }
     }
-    let token = world.limited(&admin, "write", "contacts", "a").await;
+    let token = world.limited(&admin, "write", "contacts", "a*").await;
     for path in ["/v1/contacts", "/v1/contacts/import", "/v1/groups/rename"] {
         let operation = operations
             .iter()
@@ -321,7 +321,7 @@ async fn a_limit_holds_for_every_spelling_of_a_key() {
             assert_eq!(status, 403, "{path}");
         }
     }
-    let token = world.limited(&admin, "write", "contacts", "a").await;
+    let token = world.limited(&admin, "write", "contacts", "a*").await;
     for (path, is_allowed) in [
         ("a/merge/b", false),
         ("a/merge/ab", true),

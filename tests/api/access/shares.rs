@@ -121,7 +121,7 @@ async fn uploads_that_never_end_take_only_the_share_of_their_user() {
     let local = "127.0.0.1/32".parse().expect("a network");
     let world = World::set(|config| config.trusted_proxies = vec![local]).await;
     let admin = world.first().await;
-    let page = world.limited(&admin, "add", "counters", "visits").await;
+    let page = world.limited(&admin, "add", "counters", "visits*").await;
     let mut uploads = Vec::new();
     // Only the last bytes exceed the share, so the node closes no connection while we send.
     for _ in 0..8 {
@@ -175,8 +175,8 @@ async fn streams_and_redis_connections_count_for_the_connections_of_their_user()
 async fn a_large_response_must_fit_into_the_share_of_its_user() {
     let world = World::set(|_| {}).await;
     let admin = world.first().await;
-    let ann = world.limited(&admin, "read", "kv", "a").await;
-    let bob = world.limited(&admin, "read", "kv", "a").await;
+    let ann = world.limited(&admin, "read", "kv", "a*").await;
+    let bob = world.limited(&admin, "read", "kv", "a*").await;
     let put = world
         .request(0, &admin, "PUT", "/v1/kv/a")
         .body(vec![0_u8; 100_000]);
@@ -233,7 +233,7 @@ async fn long_reads_of_one_user_do_not_delay_the_lists_of_others() {
 async fn the_wait_for_a_turn_does_not_make_an_offline_edit_later() {
     let world = World::set(|_| {}).await;
     let admin = world.first().await;
-    let ann = world.limited(&admin, "write", "kv", "a").await;
+    let ann = world.limited(&admin, "write", "kv", "a*").await;
     let account = admit(&world, &ann).account.expect("Ann is a user");
     account.handlers.charge(Duration::from_millis(500));
     let service = world.nodes[0].service();

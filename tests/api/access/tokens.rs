@@ -47,6 +47,14 @@ async fn a_token_is_shown_once_and_listed_without_its_secret() {
             "collection",
         ),
         (json!({"role": "read", "prefix": "a"}), "prefix"),
+        (
+            json!({"role": "read", "collection": "kv", "prefix": "users/ann"}),
+            "prefix",
+        ),
+        (
+            json!({"rights": [{"role": "write", "prefix": "users/zoë"}]}),
+            "prefix",
+        ),
         (json!({"role": "read", "expires_in": 0}), "expires_in"),
         (json!({"role": "read", "expires_in": "soon"}), "expires_in"),
         (json!({"role": "admin", "collection": "kv"}), "body"),

@@ -7,8 +7,8 @@ use crate::{access::world::World, support::responses::send};
 async fn each_response_has_its_condition_and_the_path_of_the_proxy() {
     let world = World::with_nodes(1).await;
     let admin = world.first().await;
-    let reader = world.limited(&admin, "read", "contacts", "crew").await;
-    let crew = world.limited(&admin, "write", "contacts", "crew").await;
+    let reader = world.limited(&admin, "read", "contacts", "crew*").await;
+    let crew = world.limited(&admin, "write", "contacts", "crew*").await;
     let ada = card("a", "Ada", "");
     let path = "/dav/contacts/a.vcf";
     let multiget = "<C:addressbook-multiget xmlns='DAV:' xmlns:C='urn:ietf:params:xml:ns:carddav'>\

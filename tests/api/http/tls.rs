@@ -32,6 +32,7 @@ use crate::support::{
     nodes::{self, TestCluster, TestNode},
     program::{error_message, grapevine, run},
     redis::RedisClient,
+    responses::send,
     wait::{DEADLINE, until},
 };
 
@@ -332,13 +333,13 @@ async fn the_metrics_have_the_expiry_of_the_certificate() {
 }
 
 #[tokio::test]
-async fn plain_http_on_a_tls_port_is_told_to_use_https() {
+async fn a_tls_port_serves_plain_http_to_loopback_without_hsts() {
     let authority = Authority::new("ours");
     let served = TlsNode::by(&authority).await;
     let mut stream = TcpStream::connect(served.node.http_addr())
         .await
         .expect("the node listens");
-    let request = b"GET /v1/kv HTTP/1.1\r\nhost: localhost\r\n\r\n";
+    let request = b"GET /v1/kv HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     stream
         .write_all(request)
         .await
@@ -348,13 +349,41 @@ async fn plain_http_on_a_tls_port_is_told_to_use_https() {
         .await
         .expect("the connection is closed in time")
         .expect("the response is complete");
-    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
-    assert!(response.contains("use https://"), "{response}");
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
+    assert!(!response.contains("strict-transport"), "{response}");
+    // The certificate protects no plain connection from DNS rebinding.
+    let rebound = served.node.request("GET", "/v1/kv");
+    assert_eq!(
+        send(rebound.header("host", "evil.example")).await.status(),
+        421
+    );
     let response = served
         .ping(&authority, &[&TLS13])
         .await
         .expect("the node still answers over TLS");
-    assert!(response.ends_with("pong"));
+    assert!(response.ends_with("pong") && response.contains("strict-transport"));
+}
+
+#[test]
+fn a_client_sends_no_token_to_another_machine_in_clear() -> Result<(), ClientError> {
+    for (node, is_private) in [
+        ("ship.example", false),
+        ("http://192.0.2.7:7801", false),
+        ("http://127.0.0.1.example:7801", false),
+        ("https://ship.example", true),
+        ("localhost", true),
+        ("[::1]:7801", true),
+    ] {
+        let open = ClientOptions::default().node("localhost:1")?.node(node)?;
+        let options = open.clone().access_token("hush")?;
+        assert_eq!(options.clone().connect().is_ok(), is_private, "{node}");
+        options.allow_plaintext(true).connect()?;
+        open.connect()?;
+    }
+    let refused = ClientOptions::default().node("https://ann:hu/sh@ship.example");
+    let message = refused.expect_err("an address has no password").to_string();
+    assert!(!message.contains("hu/"), "{message}");
+    Ok(())
 }
 
 #[tokio::test]
@@ -372,9 +401,8 @@ async fn redis_clients_use_the_same_certificate() {
         .expect("the response is complete");
     assert_eq!(&response, b"+PONG\r\n");
     let mut plain = RedisClient::connect(address).await;
-    plain.send(b"PING\r\n").await;
-    let refused = plain.closed().await;
-    assert!(refused.contains("needs TLS"), "{refused}");
+    plain.send(b"PING\r\nQUIT\r\n").await;
+    assert_eq!(plain.closed().await, "+PONG\r\n+OK\r\n");
 }
 
 #[tokio::test]

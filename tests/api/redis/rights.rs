@@ -184,7 +184,7 @@ async fn a_limited_access_token_shows_and_changes_nothing_else() {
 async fn a_token_for_public_pages_counts_only_by_one() {
     let world = world().await;
     let admin = world.first().await;
-    let page = world.limited(&admin, "add", "counters", "visits").await;
+    let page = world.limited(&admin, "add", "counters", "visits*").await;
     let mut client = connect(&world).await;
     assert_eq!(client.request(&format!("AUTH {page}")).await, OK);
     assert!(

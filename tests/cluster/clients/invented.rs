@@ -263,7 +263,7 @@ async fn the_session_token_of_a_limited_client_moves_no_clock_in_a_sharded_clust
         created["token"].as_str().expect("a token").to_owned()
     };
     let admin = create(gateway.request("POST", "/v1/tokens/first")).await;
-    let draft = json!({"role": "write", "collection": "kv", "prefix": "eve"});
+    let draft = json!({"role": "write", "collection": "kv", "prefix": "eve*"});
     let eve = create(
         gateway
             .request("POST", "/v1/tokens")

@@ -332,12 +332,12 @@ async fn an_invented_session_soon_costs_a_metered_link_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_compression_sends_every_byte_and_its_peer_needs_no_setting() {
     let site = TestCluster::new();
-    let shore = TestNode::start(config(&site, "shore", &[])).await;
-    let config = NodeConfig {
-        peer_compression: false,
-        ..config(&site, "ship", &[])
+    let compressing = NodeConfig {
+        peer_compression: true,
+        ..config(&site, "shore", &[])
     };
-    let (ship, _link) = ship_with(config, &shore, CABLE).await;
+    let shore = TestNode::start(compressing).await;
+    let (ship, _link) = ship_with(config(&site, "ship", &[]), &shore, CABLE).await;
     for (node, key) in [(&ship, "a"), (&shore, "b")] {
         put(node.store(), key, &vec![7; 300_000]).await;
     }

@@ -3,8 +3,10 @@
 All traffic, multicast too, stays on a bridge in a network namespace of the test.
 """
 
+import contextlib
 import json
 import re
+import subprocess
 import sys
 import time
 
@@ -38,6 +40,15 @@ while time.monotonic() < end:
     header = struct.pack(">6H", 0, 0x8400, 0, 3, 0, 0)
     sender.sendto(header + b"".join(records), ("224.0.0.251", 5353))
 print(count)
+"""
+SNIFF = """
+import socket, sys
+ALL_PROTOCOLS = 3
+line = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL_PROTOCOLS))
+with open(sys.argv[1], "wb", buffering=0) as file:
+    print(flush=True)
+    while True:
+        file.write(line.recv(1 << 17))
 """
 
 
@@ -91,6 +102,18 @@ def machine(program, tmp_path):
             print(f"--- {added.name}\n{added.read('node.log')[-4000:]}")
 
 
+@contextlib.contextmanager
+def sniffing(path):
+    """Writes all packets between the machines to a file."""
+    process = subprocess.Popen([sys.executable, "-c", SNIFF, path], stdout=subprocess.PIPE)
+    with process:
+        process.stdout.readline()
+        try:
+            yield
+        finally:
+            process.kill()
+
+
 def follow(page, machines):
     """Runs the blocks of a guide that name their machine. Returns the output of the last."""
     guide = (ROOT / "docs/operations" / page).read_text()
@@ -108,6 +131,60 @@ def test_the_guide_starts_three_machines_that_have_no_warning(machine):
     output = follow("cluster.md", hubs)
     assert all(name in output for name in hubs)
     assert [hub.status()["warnings"] for hub in hubs.values()] == [[], [], []]
+
+
+def test_nothing_of_the_guide_crosses_the_line_in_clear(machine):
+    hubs = {name: machine(name) for name in ("hub1", "hub2", "hub3")}
+    desk = machine("desk")
+    capture = desk.home / "line"
+    with sniffing(capture):
+        follow("cluster.md", hubs)
+        setup = hubs["hub1"].home / ".config/grapevine"
+        desk.run(f"cp {setup}/cert.pem {setup}/admin.token .")
+        hosts = "unshare --mount sh -ec 'mount --bind hosts /etc/hosts; . ./script'"
+        (desk.home / "hosts").write_text("10.8.0.1 hub1\n")
+        guide = (ROOT / "docs/operations/security.md").read_text()
+        (desk.home / "script").write_text(re.search(r"(?s)# On desk\n(.*?)```", guide)[1])
+        assert "hello from afar" in desk.run(hosts)
+        hubs["hub3"].run("grapevine cluster wait")
+        assert hubs["hub3"].get("greeting") == "hello from afar"
+        refusal = desk.run(
+            "grapevine kv get greeting --node 10.8.0.1 --token-file admin.token 2>&1 || true"
+        )
+        assert "--allow-plaintext" in refusal
+        plain = "curl -s -w ' %{http_code}' http://10.8.0.1:7801"
+        assert re.search("allow_plaintext.* 503$", desk.run(f"{plain}/v1/kv/greeting"))
+        assert desk.run(f"{plain}/readyz").endswith(" 200")
+    line = capture.read_bytes()
+    assert b"GET /readyz" in line
+    assert b"hello from afar" not in line
+    assert desk.read("admin.token").strip().split(".")[-1].encode() not in line
+
+
+def test_a_hub_keeps_its_own_certificate_and_serves_plain_clients_only_by_a_setting(machine):
+    hub, desk = machine("hub"), machine("desk")
+    printed = hub.run("grapevine init --http 10.8.0.1:7801 --redis 10.8.0.1:6379")
+    setup = hub.home / ".config/grapevine"
+    desk.run(f"cp {setup}/cert.pem {setup}/admin.token .")
+    ready = READY.replace("127.0.0.1", "10.8.0.1")
+    hub.serve(wait=ready)
+    hub.run("grapevine kv put greeting hello")
+    assert "hub" in desk.run(re.search("grapevine cluster status .*", printed)[0])
+    headers = desk.run("curl -si --cacert cert.pem https://10.8.0.1:7801/ping")
+    assert "pong" in headers and "strict-transport" not in headers
+    redis = "printf 'PING\\r\\nQUIT\\r\\n' | curl -s telnet://10.8.0.1:6379"
+    assert "allow_plaintext" in desk.run(redis)
+
+    hub.stop()
+    hub.serve("--allow-plaintext", ready)
+    assert (setup / "cert.pem").read_text() == desk.read("cert.pem")
+    get = "grapevine kv get greeting --token-file admin.token --node"
+    assert desk.run(f"{get} 10.8.0.1 --allow-plaintext").strip() == "hello"
+    assert desk.run(f"{get} https://10.8.0.1:7801 --ca cert.pem").strip() == "hello"
+    assert "allow_plaintext" not in desk.run(redis)
+    # The connection decides whether a password is safe, and not the certificate of the node.
+    login = 'curl -s -u "x:$(cat admin.token)" -X PROPFIND http://10.8.0.1:7801/dav/'
+    assert "only over https" in desk.run(login)
 
 
 def test_a_restored_hub_takes_the_place_of_the_lost_one_and_its_leaf_syncs(machine):

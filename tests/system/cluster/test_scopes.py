@@ -424,7 +424,9 @@ def test_the_own_token_of_a_shop_cannot_change_an_immutable_receipt(hub, open_sh
 def test_an_invitation_refuses_prefixes_that_are_surely_mistakes(hub):
     for prefix in ["shops/*", "a/,b/", "shops/{shop}/", "topics:shops/{name}/"]:
         assert prefix in hub.run("cluster", "invite", "--leaf", "x", "--write", prefix, code=1)
-    output = hub.run("cluster", "invite", "--leaf", "x", "--write", "shops/shop1")
+    output = hub.run("cluster", "invite", "--leaf", "x", "--write", "shops/shop1", code=1)
+    assert '"shops/shop1/"' in output and '"shops/shop1*"' in output
+    output = hub.run("cluster", "invite", "--leaf", "x", "--write", "shops/shop1*")
     assert "also includes shops/shop10" in output
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import ssl
 import tempfile
 from pathlib import Path
 from unittest import mock
@@ -62,7 +63,12 @@ def kubelet(network):
 
 
 def connect(kubelet, name, token=None):
-    return Connection(kubelet.pods[name].address(), token=token)
+    connection = Connection(kubelet.pods[name].address(), token=token)
+    if name in NODES:
+        connection.connect()
+        context = ssl.create_default_context(cafile=kubelet.network.scratch / "cert.pem")
+        connection.sock = context.wrap_socket(connection.sock, server_hostname="grapevine")
+    return connection
 
 
 def prometheus(kubelet, path):
@@ -76,7 +82,7 @@ def wait_for_scrapes(kubelet):
             for target in prometheus(kubelet, "targets")["activeTargets"]
         )
 
-    expected = [(name, f"http://{kubelet.pods[name].address()}/metrics", "up") for name in NODES]
+    expected = [(name, f"https://{kubelet.pods[name].address()}/metrics", "up") for name in NODES]
     eventually(targets, expected, limit_s=120)
 
 

@@ -70,13 +70,13 @@ def check_ready(machine):
 
 def install_package(machine):
     machine.run(commands("deployment.md", "Install on Debian")[0], user="user")
-    check_ready(machine)
+    assert unit_property(machine, "ActiveState") == "inactive"
 
 
 def install_archive(machine):
     machine.run(commands("deployment.md", "Install from the archive")[0], user="user")
     machine.run(commands("deployment.md", "systemd")[0], user="user")
-    check_ready(machine)
+    assert unit_property(machine, "ActiveState") == "inactive"
 
 
 def create_cluster(machine):

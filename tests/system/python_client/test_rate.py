@@ -14,7 +14,7 @@ def node(start_node, secret):
     """Its `token` has just used up its rate."""
     node = start_node("one", cluster_secret_file=secret, user_requests_per_s=1, new_cluster="true")
     node.token = node.call("POST", "/v1/tokens/first").json()["token"]
-    draft = {"role": "write", "collection": "counters", "prefix": "a"}
+    draft = {"role": "write", "collection": "counters", "prefix": "a*"}
     node.token = node.call("POST", "/v1/tokens", draft).json()["token"]
     assert any(node.send("GET", "/v1/counters/a").status == 429 for _ in range(1_000))
     return node

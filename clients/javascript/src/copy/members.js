@@ -28,7 +28,9 @@ export function changedMembers({ collection, patch = {} }) {
 export function grantsRole({ collection, patch, fields = patch }) {
   const members = collection === "maps" && literal(fields?.members);
   const entries = isObject(members) ? Object.entries(members) : [];
-  return entries.some(([name, role]) => name.includes(":") && (role === "read" || role === "write"));
+  return entries.some(
+    ([name, role]) => name.includes(":") && (role === "read" || role === "write"),
+  );
 }
 
 /** The deletion of a guard has ended its shares, so they must not return with it. @param {Fields} fields */

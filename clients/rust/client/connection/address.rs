@@ -42,12 +42,12 @@ impl NodeAddress {
         self.scheme == Scheme::HTTPS
     }
 
-    /// Returns true if the host is this machine (`localhost` or a loopback address).
+    /// Returns true if the host is this machine (`localhost`, a loopback address, or `0.0.0.0`).
     #[must_use]
     pub fn is_loopback(&self) -> bool {
         let host = self.authority.host();
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+        host == "localhost" || address.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
     }
 
     /// Returns the URI of `path` on this node. `path` starts with a slash and is already escaped.
@@ -61,12 +61,18 @@ impl NodeAddress {
     }
 }
 
+/// Returns an address for an error message.
+pub(crate) fn without_password(text: &str) -> String {
+    let host = text.rsplit_once('@');
+    host.map_or_else(|| text.to_owned(), |(_, host)| format!("...@{host}"))
+}
+
 impl FromStr for NodeAddress {
     type Err = ClientError;
 
     fn from_str(text: &str) -> Result<Self> {
         let wrong = |why| ClientError::Address {
-            address: text.to_owned(),
+            address: without_password(text),
             why,
         };
         let full = if text.contains("://") {

@@ -45,7 +45,7 @@ const MAX_NAMED: usize = 20;
 /// is safe to load the same dump again within 30 days: counts and messages are added only once.
 /// Messages, schemas and metadata need the role `admin`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  grapevine load everything.jsonl --node http://home:7801")]
+#[command(after_help = "Example:\n  grapevine load everything.jsonl --node https://home:7801")]
 pub(crate) struct Load {
     #[command(flatten)]
     node: OneNode,

@@ -67,6 +67,13 @@ impl Clients {
         }
     }
 
+    /// Returns true while clients need no access token.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.guard
+            .still_admits(&Principal::Open, self.clock.unix_ms())
+    }
+
     /// Admits a client with the access token `token`, or with none.
     pub fn admit(&self, token: Option<&str>, source: RequestSource) -> Result<Caller, Refusal> {
         let principal = self

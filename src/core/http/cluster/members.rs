@@ -177,8 +177,9 @@ pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest<ForgetQue
 #[utoipa::path(
     get, path = "/v1/cluster/replicas/{id}", tag = "admin: cluster", operation_id = "getReplica",
     params((
-        "id" = String, Path, format = Uuid, description = "A replica id, also of an earlier start",
-        example = "01900000-0000-7000-8000-000000000000"
+        "id" = String, Path, description = "A replica id, also of an earlier start",
+        example = "01900000-0000-7000-8000-000000000000",
+        pattern = "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
     )),
     responses((status = 200, description = "The id as this node knows it", body = ReplicaInfo))
 )]

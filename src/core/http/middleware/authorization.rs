@@ -31,7 +31,7 @@ use crate::{
     policy::{Credentials, Policy},
     problem::{INVALID_TOKEN, Problem, ProblemKind},
     request::header_lookup,
-    server::request_id,
+    server::{Encrypted, request_id},
     state::HttpState,
 };
 
@@ -43,6 +43,16 @@ const PASSWORD: HeaderValue =
 const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
 const BEARER: &str = "bearer ";
 const BASIC: &str = "basic ";
+/// The headers by which proxies say that they have forwarded a request.
+const PROXY_HEADERS: [&str; 7] = [
+    "forwarded",
+    "via",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-prefix",
+    "x-forwarded-proto",
+    "x-real-ip",
+];
 
 /// An extension of a request that may pass without an access token. Any other request needs one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +71,7 @@ impl HttpState {
         };
         let headers = &request.headers;
         let peer = peer(request);
-        let password = self.password(headers, peer).ok().flatten();
+        let password = self.password(request).ok().flatten();
         let token = bearer_token(headers).ok().flatten().or(password.as_deref());
         let Some(token) = token.filter(|token| issuer.needs_check(token)) else {
             return;
@@ -146,7 +156,7 @@ impl HttpState {
         };
         let accepts_password = credentials == Credentials::BearerOrPassword;
         let password = if accepts_password {
-            self.password(headers, peer)?
+            self.password(request)?
         } else {
             None
         };
@@ -166,24 +176,34 @@ impl HttpState {
             if admission.is_none() {
                 return Err(refused(Refusal::NoToken { has_tokens: true }));
             }
-            self.check_page(method, headers)?;
-        } else if password.is_some() && self.is_of_foreign_page(method, headers) {
+            self.check_open_request(request)?;
+        } else if password.is_some() && may_act(method, headers) && self.is_of_foreign_page(headers)
+        {
             return Err(foreign_page());
         }
         Ok(caller)
     }
 
-    /// Protects a node without tokens from web pages. With access tokens this is not needed: a
-    /// browser adds no token by itself.
-    fn check_page(&self, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
+    /// Protects a node without tokens from web pages, and from the clients of a proxy. With access
+    /// tokens this is not needed: neither adds a token by itself.
+    fn check_open_request(&self, request: &Parts) -> Result<(), Problem> {
+        let headers = &request.headers;
+        if !self.is_open_on_purpose && PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
+        {
+            // With another status, a local copy would give up its edits.
+            let detail = "this node needs no token, so it refuses requests that a proxy has forwarded; \
+                          create the first token with `grapevine token bootstrap`, or set `insecure`";
+            return Err(Problem::new(ProblemKind::Unavailable, detail));
+        }
         // Over TLS a foreign name that points here does not match the certificate.
-        if self.tls.is_none() && !self.cors.knows_host(headers) {
+        if !is_encrypted(request) && !self.cors.knows_host(headers) {
             let detail = "the `Host` header must be the IP address of this node, a name without a dot such as \
                           localhost, or the host of an origin in `cors_origins`; any name is accepted once \
                           access tokens are needed";
             return Err(Problem::new(ProblemKind::Misdirected, detail).about("Host"));
         }
-        if self.is_of_foreign_page(method, headers) {
+        let is_checked = !self.is_open_on_purpose || may_act(&request.method, headers);
+        if is_checked && self.is_of_foreign_page(headers) {
             return Err(foreign_page());
         }
         Ok(())
@@ -192,7 +212,9 @@ impl HttpState {
     /// Returns the password of a request, which must be an access token. It is only accepted if
     /// nobody on the network can read it: over TLS, also that of a trusted proxy, or from this
     /// machine.
-    fn password(&self, headers: &HeaderMap, peer: SocketAddr) -> Result<Option<String>, Problem> {
+    fn password(&self, request: &Parts) -> Result<Option<String>, Problem> {
+        let headers = &request.headers;
+        let peer = peer(request);
         let value = headers
             .get(AUTHORIZATION)
             .and_then(|value| value.to_str().ok());
@@ -201,7 +223,7 @@ impl HttpState {
             return Ok(None);
         };
         let client = self.proxies.client(peer, headers);
-        let is_private = self.tls.is_some()
+        let is_private = is_encrypted(request)
             || [peer.ip(), client.ip()]
                 .iter()
                 .all(|ip| ip.to_canonical().is_loopback())
@@ -218,23 +240,29 @@ impl HttpState {
         password.ok_or_else(malformed).map(Some)
     }
 
-    /// Returns true for a request of a web page from a foreign origin that could change something
-    /// or opens a WebSocket. Browsers let any page do both.
-    fn is_of_foreign_page(&self, method: &Method, headers: &HeaderMap) -> bool {
+    /// Returns true for a request of a web page from an origin that is not allowed.
+    fn is_of_foreign_page(&self, headers: &HeaderMap) -> bool {
         let Some(origin) = header_lookup::first(headers, &ORIGIN) else {
             return false;
         };
-        if method.is_safe() && !header_lookup::is_websocket_upgrade(headers) {
-            return false;
-        }
         let host = headers.get(HOST).map(HeaderValue::as_bytes);
         let origin_host = origin
             .to_str()
             .ok()
             .and_then(|origin| origin.split_once("://"));
         let is_own = origin_host.is_some_and(|(_, own)| host == Some(own.as_bytes()));
-        !is_own && self.cors.allowed(headers).is_none()
+        !is_own && self.allowed_origin(headers).is_none()
     }
+}
+
+/// Returns true if a request could change something, or opens a WebSocket. Browsers let any page do
+/// both.
+fn may_act(method: &Method, headers: &HeaderMap) -> bool {
+    !method.is_safe() || header_lookup::is_websocket_upgrade(headers)
+}
+
+fn is_encrypted(request: &Parts) -> bool {
+    request.extensions.get() == Some(&Encrypted)
 }
 
 fn peer(request: &Parts) -> SocketAddr {

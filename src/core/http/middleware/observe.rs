@@ -14,7 +14,7 @@ use grapevine_telemetry::traces::RequestSpan;
 use crate::{
     live::events,
     request::path_prefix::{extend_prefix, path_prefix, prefix_location},
-    server::{headers::add_security_headers, request_id},
+    server::{Encrypted, headers::add_security_headers, request_id},
     state::HttpState,
 };
 
@@ -35,11 +35,15 @@ pub(crate) async fn observe(
     let id = state.request_ids.for_request(request.headers());
     request.extensions_mut().insert(Arc::clone(&state));
 
-    let preflight = state.cors.preflight(request.method(), request.headers());
+    // A browser lets nobody accept a self-signed certificate for a host that has sent HSTS.
+    let sends_hsts = !state.has_own_certificate && request.extensions().get() == Some(&Encrypted);
+    let origin = state.allowed_origin(request.headers());
+    let preflight = state
+        .cors
+        .preflight(request.method(), request.headers(), origin.clone());
     let mut response = if let Some(preflight) = preflight {
         preflight
     } else {
-        let origin = state.cors.allowed(request.headers());
         let mut response = span
             .scope(request_id::CURRENT.scope(id.clone(), next.run(request)))
             .await;
@@ -51,7 +55,7 @@ pub(crate) async fn observe(
         request_id::put(id, response.headers_mut());
     }
     prefix_location(&prefix, response.headers_mut());
-    add_security_headers(response.headers_mut(), state.tls.is_some());
+    add_security_headers(response.headers_mut(), sends_hsts);
     timer.end(response.status());
     span.end(response.status().as_u16());
     if accepts_only_events

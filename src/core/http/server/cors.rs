@@ -49,8 +49,12 @@ impl Cors {
     }
 
     /// Returns the value of `Access-Control-Allow-Origin`, or `None` if the origin is not allowed
-    /// or the request has none.
-    pub(crate) fn allowed(&self, headers: &HeaderMap) -> Option<HeaderValue> {
+    /// or the request has none. `allows_this_machine` says whether pages on loopback are allowed.
+    pub(crate) fn allowed(
+        &self,
+        headers: &HeaderMap,
+        allows_this_machine: impl FnOnce() -> bool,
+    ) -> Option<HeaderValue> {
         let origin = header_lookup::first(headers, &ORIGIN)?;
         if self.origins.iter().any(|allowed| allowed == ANY) {
             return Some(HeaderValue::from_static(ANY));
@@ -59,7 +63,7 @@ impl Cors {
             .origins
             .iter()
             .any(|allowed| allowed.as_bytes() == origin.as_bytes());
-        (known || is_on_this_machine(headers)).then(|| origin.clone())
+        (known || (is_on_this_machine(headers) && allows_this_machine())).then(|| origin.clone())
     }
 
     /// Returns true if the name in `Host` is known to be this node's: an IP address, a name without
@@ -85,11 +89,15 @@ impl Cors {
     }
 
     /// Returns the response to a preflight request, or `None` if the request is not one.
-    pub(crate) fn preflight(&self, method: &Method, headers: &HeaderMap) -> Option<Response> {
+    pub(crate) fn preflight(
+        &self,
+        method: &Method,
+        headers: &HeaderMap,
+        allowed: Option<HeaderValue>,
+    ) -> Option<Response> {
         if method != Method::OPTIONS || !headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD) {
             return None;
         }
-        let allowed = self.allowed(headers);
         if self.origins.is_empty() && allowed.is_none() {
             return None;
         }
@@ -157,7 +165,7 @@ mod tests {
             let origin = HeaderValue::from_static(origin);
             let host = HeaderValue::from_static(host);
             let headers = HeaderMap::from_iter([(ORIGIN, origin), (HOST, host)]);
-            Cors::default().allowed(&headers).is_some()
+            Cors::default().allowed(&headers, || true).is_some()
         };
         for origin in [
             "http://localhost:8000",

@@ -34,9 +34,8 @@ const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 /// the host.
 const TLS_ONLY: HeaderValue = HeaderValue::from_static("max-age=63072000");
 
-/// Adds the headers to a response. Values that the handler set stay. `tls` says whether the
-/// response is sent over TLS.
-pub(crate) fn add_security_headers(headers: &mut HeaderMap, tls: bool) {
+/// Adds the headers to a response. Values that the handler set stay.
+pub(crate) fn add_security_headers(headers: &mut HeaderMap, sends_hsts: bool) {
     headers.insert(API, API_VERSION);
     headers.insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
@@ -44,7 +43,7 @@ pub(crate) fn add_security_headers(headers: &mut HeaderMap, tls: bool) {
     let has_tag = header_lookup::contains(headers, &ETAG);
     let cache = if has_tag { REVALIDATE } else { NO_STORE };
     headers.entry(CACHE_CONTROL).or_insert(cache);
-    if tls {
+    if sends_hsts {
         headers.insert(STRICT_TRANSPORT_SECURITY, TLS_ONLY);
     }
 }

@@ -6,6 +6,8 @@ use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
+use tokio::time::timeout;
+
 use super::*;
 
 fn generate_certificate() -> (String, String) {
@@ -108,7 +110,7 @@ async fn a_client_that_starts_no_tls_handshake_is_disconnected() {
         .await
         .expect("the listener is open");
     let (stream, _) = listener.accept().await.expect("the client has connected");
-    let refused = timeout(Duration::from_secs(30), tls.accept(stream)).await;
+    let refused = timeout(Duration::from_secs(30), tls.accept(stream, false)).await;
     let refused = refused
         .expect("the handshake ends in time")
         .expect_err("the client sent nothing");

@@ -74,8 +74,8 @@ export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
     return group;
   });
   // After one refused edit of a record, a node can refuse the others in the same request too.
-  const share = groups.find(
-    (group, index) => group.every((edit) => edit.members && (index === 0 || !isNewGrant(edit))),
+  const share = groups.find((group, index) =>
+    group.every((edit) => edit.members && (index === 0 || !isNewGrant(edit))),
   );
   const count = (share ?? fitting(groups, lineBytes)).length;
   const newId = await editIds(meta);
@@ -110,7 +110,12 @@ async function readNext(queue, lineBytes) {
     all.filter((linked) => linked.some(isNewGrant) === grants),
   );
   if (granting.length === 0) return all;
-  const grantSeq = Math.max(...granting.flat().filter(isNewGrant).map(({ seq }) => seq));
+  const grantSeq = Math.max(
+    ...granting
+      .flat()
+      .filter(isNewGrant)
+      .map(({ seq }) => seq),
+  );
   const isEarlier = (/** @type {PendingEdit} */ { seq }) => seq < grantSeq;
   if (others.flat().some(isEarlier)) return others;
   // An update of a text waits for the next keystrokes.

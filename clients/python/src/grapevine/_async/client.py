@@ -7,6 +7,7 @@ import ssl
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
+from ipaddress import ip_address
 from typing import Any
 
 import httpx
@@ -31,12 +32,23 @@ def _change_params(
     }
 
 
+def _is_private(url: str) -> bool:
+    """Returns true if nobody on the network can read a request to `url`."""
+    parsed = httpx.URL(url)
+    try:
+        address = ip_address(parsed.host)
+    except ValueError:
+        return parsed.scheme == "https" or parsed.host == "localhost"
+    return parsed.scheme == "https" or address.is_loopback or address.is_unspecified
+
+
 class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
     """A client for `nodes` such as `localhost:7801` or `https://ship.example/gv`.
 
     `token` is the access token, and `ca` a PEM file with the certificates to trust. `timeout` is
     how long a node may be silent, in seconds. `write_concern` is the number of replicas that must
-    store each write, or `majority` or `all`.
+    store each write, or `majority` or `all`. Only with `allow_plaintext` does the token go to
+    another machine over `http://`.
     """
 
     def __init__(
@@ -46,10 +58,15 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
         ca: str | None = None,
         timeout: float = 10,
         write_concern: int | str | None = None,
+        allow_plaintext: bool = False,
     ) -> None:
         if not nodes:
             raise ValueError('name at least one node, such as AsyncClient("localhost:7801")')
         urls = [(node if "://" in node else f"http://{node}").rstrip("/") for node in nodes]
+        if token and not allow_plaintext and not all(map(_is_private, urls)):
+            raise ValueError(
+                "anyone on the network path could read the token: use https://, or allow_plaintext"
+            )
         new_http = partial(
             httpx.AsyncClient,
             headers={"Authorization": f"Bearer {token.strip()}"} if token else None,

@@ -38,7 +38,7 @@ test("a group lists phone numbers, and is renamed with all its members", async (
   ]);
 
   api.token = (await api.tokens.createFirst()).token;
-  const { token } = await api.tokens.create({ name: "kiosk", role: "write", collection: "contacts", prefix: "a" });
+  const { token } = await api.tokens.create({ name: "kiosk", role: "write", collection: "contacts", prefix: "a*" });
   const kiosk = new Grapevine({ nodes: url, token });
   await assert.rejects(kiosk.contacts.renameGroup("Office", "Mine"), { kind: "forbidden" });
   assert.deepEqual(await kiosk.request("GET", "/v1/conflicts/count"), { contacts: 0, maps: 0 });
