@@ -5,7 +5,7 @@ import { after, before, beforeEach, test } from "node:test";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { openDatabase } from "../src/copy/database.js";
 import { Cluster, Link, ReverseProxy, until } from "./cluster.js";
-import { editCurrent, refusals, update } from "./device.js";
+import { editCurrent, refusals, untilSynced, update } from "./device.js";
 
 const DAY_MS = 86_400_000;
 
@@ -57,6 +57,26 @@ async function changeEdits(copy, name, changesOf) {
   // A background upload may have read the old rows. It must fail before the link opens.
   await assert.rejects(copy.sync());
 }
+
+test("an edit of a key-value keeps its time if the edit before it has lost", async () => {
+  for (const isLatest of [false, true]) {
+    const key = uuid();
+    const copy = await open({ name: key, collections: ["kv"], prefix: key });
+    await copy.sync();
+    link.set("partitioned");
+    await copy.edit({ collection: "kv", key, op: "put", text: "first" });
+    await changeEdits(copy, key, () => ({ state: "sent", first_sent: Date.now() }));
+    await copy.edit({ collection: "kv", key, op: "put", text: "second" }, await copy.get("kv", key));
+    await age(copy, key, [9, isLatest ? 1 : 5]);
+    const office = { id: uuid(), at: Date.now() - 3 * DAY_MS, collection: "kv", key, op: "put", text: "office" };
+    await direct.request("POST", "/v1/merge", { json: { now: Date.now(), edits: [office] } });
+    link.set("open");
+    await untilSynced(copy);
+    assert.equal(await (await direct.kv.get(key))?.text(), isLatest ? "second" : "office");
+    assert.deepEqual(await refusals(copy), isLatest ? [] : ["lost"]);
+    await direct.kv.delete(key);
+  }
+});
 
 test("an edit of a map that somebody has deleted is a conflict, also after a lost response", async () => {
   for (const state of /** @type {const} */ (["open", "deaf"])) {

@@ -156,7 +156,8 @@ function splitBetweenBatches(linked) {
 }
 
 /**
- * A key-value that has lost is due only if the person wants it now, so it becomes a new edit.
+ * A key-value that has lost is due for one of two reasons, and becomes a new edit. If the person
+ * wants it now, it gets the present time. If it only goes with a later edit, it gets that one's time.
  * @param {PendingEdit[]} edits
  * @param {() => string} newId
  * @returns {PendingEdit[]}
@@ -166,9 +167,12 @@ function withNewTime(edits, newId) {
   if (lost.size === 0 || edits.some(({ state }) => state === "sent")) return edits;
   const now = new Date();
   const times = { at: now.toISOString(), first_sent: now.getTime(), not_after: undefined };
-  return edits.map((edit) =>
-    lost.has(entityOf(edit)) ? { ...withNewId(edit, newId), ...times } : edit,
-  );
+  const lastEdits = new Map(edits.map((edit) => [entityOf(edit), edit]));
+  return edits.map((edit) => {
+    if (!lost.has(entityOf(edit))) return edit;
+    const { refusal, at, not_after } = lastEdits.get(entityOf(edit)) ?? edit;
+    return { ...withNewId(edit, newId), ...times, ...(!refusal && { at, not_after }) };
+  });
 }
 
 /**
