@@ -38,6 +38,8 @@ from tests.system.support.nodes import ENVIRONMENT, FAILURES, Node, cpu_s, new_s
 from . import fleet_report
 from .common import argument_parser, disk_directory, integer_list, parse_with_parts, spawn
 
+# The lines of a fleet are metered.
+COMPRESSING = ENVIRONMENT | {"GRAPEVINE_PEER_COMPRESSION": "true"}
 SIZES = {"join": [100], "idle": [5, 10, 50, 100], "leaf": [5, 50, 200], "burst": [48, 200]}
 SIZES |= {"chain": [5, 200], "waves": [50, 1000]}
 SIZES["serf"] = SIZES["idle"]
@@ -119,13 +121,13 @@ class Fleet:
 
     def join(self):
         for node in self.nodes[:2]:
-            node.start(env=ENVIRONMENT)
+            node.start(env=COMPRESSING)
         if leaves := self.nodes[len(self.hubs) :]:
             invitation = self.hubs[0].invite_leaves(len(leaves), **self.scope)
             for node in leaves:
                 node.settings["join"] = invitation
         for node in self.nodes[2:]:
-            node.spawn(env=ENVIRONMENT, stdout=subprocess.DEVNULL)
+            node.spawn(env=COMPRESSING, stdout=subprocess.DEVNULL)
         for hub in self.hubs:
             wait_until("the join", lambda hub=hub: len(hub.alive()) == len(self.nodes))
         self.converge()
@@ -347,7 +349,7 @@ def waves(cleanup, options, size):
         write = {"collection": "kv", "op": "put", "text": "1"}
         writes = [write | {"key": f"shops/{shop.name}/{number}"} for number in range(keys)]
         request = "POST", "/v1/batch", {"writes": writes}, {"Grapevine-Write-Concern": "all"}
-        shop.start(env=ENVIRONMENT)
+        shop.start(env=COMPRESSING)
         wait_until("the start", lambda: shop.call("GET", "/readyz"))
         wait_until("the upload", lambda: shop.call(*request))
 
@@ -356,7 +358,7 @@ def waves(cleanup, options, size):
     secret = new_secret(options.program, f"{directory}/secret")
     hub = Node(options.program, directory, "hub", cluster_secret_file=secret, new_cluster="true")
     cleanup.callback(hub.kill)
-    hub.start(env=ENVIRONMENT).wait_until_ready()
+    hub.start(env=COMPRESSING).wait_until_ready()
     invitation = hub.invite_leaves(size, **SHOP_SCOPE)
     shops, hub_cpu_s = [], [cpu_s(hub.process)]
     for first in range(0, size, WAVE_SHOPS):

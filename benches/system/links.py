@@ -164,6 +164,7 @@ class SiteNode(Node):
     timeout_s = 600
 
     def __init__(self, row, name, site, ip, **settings):
+        settings["peer_compression"] = "true"
         if not settings.get("join"):
             settings |= {"peer": f"{ip}:7901", "cluster_secret_file": row.secret}
         super().__init__(row.options.program, row.directory, name, **settings)

@@ -25,9 +25,9 @@ use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::{
     client::{NodeClient, RequestError},
-    cluster::{all_agree, all_see_all, clients, joined},
+    cluster::{all_agree, all_see_all, clients},
     events::Events,
-    process::NodeProcess,
+    process::{NodeProcess, Start},
     wait::until,
 };
 
@@ -50,7 +50,7 @@ struct Load {
 #[ignore = "needs nginx; see .ci/nightly balancer"]
 async fn a_node_that_dies_fails_only_the_requests_in_flight_on_it() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;
+    let mut nodes = open_nodes(directory.path()).await;
     let nginx = Nginx::start(&directory.path().join("nginx"), &nodes).await;
     let load = Arc::new(Load::default());
     let mut running = JoinSet::new();
@@ -175,7 +175,7 @@ async fn wait_for_responses(load: &Load, target: u64) {
 #[ignore = "needs nginx; see .ci/nightly balancer"]
 async fn live_events_go_on_through_nginx_when_a_node_dies() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;
+    let mut nodes = open_nodes(directory.path()).await;
     let nginx = Nginx::start(&directory.path().join("nginx"), &nodes).await;
     let http = Client::builder()
         .no_proxy()
@@ -256,7 +256,7 @@ const ROLLING_RESTARTS: usize = 10;
 #[ignore = "needs nginx and Chromium; see .ci/nightly balancer"]
 async fn a_page_behind_an_nginx_with_default_settings_misses_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;
+    let mut nodes = open_nodes(directory.path()).await;
     let (page, report) = serve_page().await;
     let nginx = Nginx::with_defaults(&directory.path().join("nginx"), &nodes, page).await;
     let url = format!("{}/page", nginx.url());
@@ -305,4 +305,17 @@ async fn a_page_behind_an_nginx_with_default_settings_misses_nothing() {
         "the page connected {} times",
         report.lock().expect("no holder of the lock panics").opened
     );
+}
+
+/// Starts three nodes that a proxy may use without a token.
+async fn open_nodes(directory: &std::path::Path) -> Vec<NodeProcess> {
+    let mut nodes: Vec<NodeProcess> = Vec::new();
+    for name in ["one", "two", "three"] {
+        let seeds = Vec::from_iter(nodes.first().map(NodeProcess::seed));
+        let mut start = Start::new(name, directory, &seeds);
+        start.more.push("--insecure".into());
+        nodes.push(NodeProcess::start(start));
+    }
+    all_see_all(&clients(&nodes)).await;
+    nodes
 }

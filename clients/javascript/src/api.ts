@@ -278,6 +278,7 @@ export interface Schemas {
   RefusedPeer: RefusedPeer;
   RejectedProperty: RejectedProperty;
   Replacement: Replacement;
+  ReplicaInfo: ReplicaInfo;
   RestoreBody: RestoreBody;
   RestoreResult: RestoreResult;
   RetentionBody: RetentionBody;
@@ -3249,7 +3250,7 @@ export interface PruneFilesReport {
   files: number;
 }
 /**
- * The data to purge. Give one of the fields.
+ * The data to purge. Give one of `prefix` and `user`.
  */
 export interface PurgeBody {
   /**
@@ -3257,6 +3258,10 @@ export interface PurgeBody {
    * If it does not end with a slash, add `*`.
    */
   prefix?: string | null;
+  /**
+   * Also purge the folders that the owner has shared, with the records of their members.
+   */
+  shared?: boolean;
   /**
    * The claim `sub` of a user. It stands for each prefix with `{sub}` in `jwt_write` and
    * `jwt_read`.
@@ -3451,6 +3456,15 @@ export interface Replacement {
    * The name of the lost member. It is removed from the cluster.
    */
   old: string;
+}
+/**
+ * What a cluster knows of a replica id.
+ */
+export interface ReplicaInfo {
+  /**
+   * True if a node has ever written to this cluster under the id.
+   */
+  known: boolean;
 }
 /**
  * The entries to restore from the trash. Give either `ids` or `since`.

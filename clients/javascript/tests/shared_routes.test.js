@@ -234,7 +234,7 @@ for (const layout of [[], ["--replication-factor=2"]])
       const counter = `/v1/counters/${encodeURIComponent(`${board}late`)}`;
       const waiting = reader.request("GET", `${counter}?at-least=7&wait=30s`);
       await reader.request("GET", counter);
-      await maps.patch(guard, { members: { [writer.member]: "none", [reader.member]: "none" } });
+      await maps.patch(guard, { members: { [writer.member]: "none", "teams:red": "none" } });
       await site.cluster.heal();
       await counters.increment(`${board}late`, 7);
       const [response] = await once(slow.end('{"text":"late"}'), "response");

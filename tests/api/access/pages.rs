@@ -234,7 +234,7 @@ async fn an_open_node_refuses_proxies_and_other_pages_of_this_machine_unless_it_
 
 #[tokio::test]
 async fn only_a_plain_path_of_a_proxy_is_put_in_front_of_a_location() {
-    let world = World::set(|config| config.insecure = true).await;
+    let world = World::set(|_| {}).await;
     let long = "/a".repeat(65);
     let plain = [("/gv", "/gv"), ("/apps/gv-1/", "/apps/gv-1")];
     let ignored = [

@@ -286,20 +286,20 @@ async fn a_limit_holds_for_every_spelling_of_a_key() {
     let cases: [(&str, &str, &[&str], &[&str]); 4] = [
         (
             "kv",
-            "a/b",
+            "a/b*",
             &["kv/a/b", "kv/a%2Fb", "kv/a/b/c", "kv/%61/bc"],
             &["kv/a/", "kv/A/b", "kv/a%252Fb", "counters/a%2Fb"],
         ),
         // A contact id that is a UUID is stored in lower case.
         (
             "contacts",
-            "ABCD",
+            "ABCD*",
             &["contacts/ABCDE"],
             &["contacts/ABCD0000-0000-0000-0000-000000000000"],
         ),
         (
             "contacts",
-            "a",
+            "a*",
             &["contacts/ab"],
             &["contacts/export", "contacts/duplicates", "contacts/b"],
         ),

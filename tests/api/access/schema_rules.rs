@@ -83,7 +83,8 @@ async fn set_up(node: &TestNode) -> [String; 3] {
         .await;
     schema["required"] = json!(["status", "creator"]);
     admin.call("PUT", "/v1/schemas/order", schema, 204).await;
-    let rights = ["note", "order", "task"].map(|prefix| json!({"role": "write", "prefix": prefix}));
+    let rights =
+        ["note*", "order*", "task*"].map(|prefix| json!({"role": "write", "prefix": prefix}));
     let create = async |draft| token_of(&admin.call("POST", "/v1/tokens", draft, 201).await);
     [
         create(json!({"name": "office", "role": "admin"})).await,

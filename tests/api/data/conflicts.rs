@@ -148,9 +148,9 @@ async fn a_limited_token_lists_only_its_own_conflicts() {
     let admin = api.token.clone();
     for (collection, limit, text, keys) in [
         ("maps", "prefix", "", vec!["a", "ab", "b"]),
-        ("maps", "prefix", "a", vec!["a", "ab"]),
+        ("maps", "prefix", "a*", vec!["a", "ab"]),
         ("maps", "key", "a", vec!["a"]),
-        ("contacts", "prefix", "a", vec!["az"]),
+        ("contacts", "prefix", "a*", vec!["az"]),
         ("kv", "prefix", "", vec![]),
     ] {
         let draft = json!({"role": "read", "collection": collection, limit: text});

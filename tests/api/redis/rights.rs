@@ -204,7 +204,8 @@ async fn a_user_cannot_continue_with_the_cursor_of_another() {
     let mut ann = connect(&world).await;
     let mut eve = connect(&world).await;
     for (client, name) in [(&mut ann, "ann"), (&mut eve, "eve")] {
-        let token = world.limited(&admin, "write", "sets", name).await;
+        let prefix = format!("{name}*");
+        let token = world.limited(&admin, "write", "sets", &prefix).await;
         assert_eq!(client.request(&format!("AUTH {token}")).await, OK);
         assert_eq!(client.request(&format!("SADD {name} a b")).await, ":2\r\n");
     }

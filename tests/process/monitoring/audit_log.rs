@@ -236,7 +236,13 @@ async fn the_audit_log_shows_who_changed_what_from_where() {
 async fn the_audit_log_shows_the_client_address_that_a_trusted_proxy_reports() {
     for (trusted, client) in [("10.0.0.0/8", "127.0.0.1:"), ("127.0.0.1", "192.0.2.1")] {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let more = ["--audit-log", "writes", "--trusted-proxy", trusted];
+        let more = [
+            "--audit-log",
+            "writes",
+            "--trusted-proxy",
+            trusted,
+            "--insecure",
+        ];
         let logged = AuditedNode::start(directory.path(), &more);
         let put = logged.http.put(format!("{}/v1/kv/a", logged.node.url()));
         let put = put.header("x-forwarded-for", "203.0.113.9, 192.0.2.1");

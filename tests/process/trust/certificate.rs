@@ -34,8 +34,7 @@ async fn an_expired_certificate_is_a_warning_and_the_good_one_stays() {
 
     let health = format!("health --http {address}");
     stdout_of(&operator.run(&health));
-    let plain = operator.run(&format!("kv list --node http://{address}"));
-    assert!(!plain.status.success());
+    stdout_of(&operator.run(&format!("kv list --node http://{address}")));
     drop(node);
     assert!(!operator.run(&health).status.success());
 }

@@ -187,6 +187,23 @@ def test_a_hub_keeps_its_own_certificate_and_serves_plain_clients_only_by_a_sett
     assert "only over https" in desk.run(login)
 
 
+def test_no_part_of_the_password_of_a_proxy_is_in_a_message(machine):
+    hub, shop = machine("hub"), machine("shop")
+    hub.run("grapevine init")
+    hub.serve(wait=READY)
+    invitation = hub.invite("--leaf shop --seed https://10.8.0.1:1/")
+    for password in ("hunter/2", "hunter#2", "77/hunter", "x@hunter"):
+        proxy = f"HTTPS_PROXY='http://shop:{password}@10.8.0.1:1'"
+        shop.run(f"{proxy} grapevine serve --join {invitation} >node.log 2>&1 & echo $! >pid")
+        until("the advice", lambda: "HTTPS_PROXY must be escaped" in shop.read("node.log"))
+        shop.run("kill -KILL $(cat pid) || true")
+        assert "hunter" not in shop.read("node.log") and "shop:77" not in shop.read("node.log")
+        shop.run("rm node.log")
+    for flags in ("serve --seed", "cluster status --node"):
+        refusal = shop.run(f"grapevine {flags} https://ann:hunter/2@hub 2>&1 || true")
+        assert refusal and "hunter" not in refusal
+
+
 def test_a_restored_hub_takes_the_place_of_the_lost_one_and_its_leaf_syncs(machine):
     lost, shop = machine("office"), machine("shop")
     lost.run("grapevine init")

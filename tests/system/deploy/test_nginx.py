@@ -14,9 +14,8 @@ from support.tools import require
 @pytest.fixture
 def nodes(start_node):
     """They form no cluster, so each one is behind the sessions of the others for ever."""
-    return [
-        start_node(name, token_wait_ms=10, new_cluster="true") for name in ["one", "two", "three"]
-    ]
+    settings = {"token_wait_ms": 10, "new_cluster": "true", "insecure": "true"}
+    return [start_node(name, **settings) for name in ["one", "two", "three"]]
 
 
 @pytest.fixture

@@ -92,7 +92,7 @@ impl FromStr for NodeAddress {
         }
         let authority = uri.into_parts().authority;
         let authority = authority.ok_or_else(|| wrong("the host is missing"))?;
-        if authority.host().is_empty() || authority.as_str().contains('@') {
+        if authority.host().is_empty() || text.contains('@') {
             return Err(wrong(
                 "it must have only a scheme, a host, a port and a path",
             ));

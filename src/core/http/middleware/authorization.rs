@@ -44,12 +44,11 @@ const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
 const BEARER: &str = "bearer ";
 const BASIC: &str = "basic ";
 /// The headers by which proxies say that they have forwarded a request.
-const PROXY_HEADERS: [&str; 7] = [
+const PROXY_HEADERS: [&str; 6] = [
     "forwarded",
     "via",
     "x-forwarded-for",
     "x-forwarded-host",
-    "x-forwarded-prefix",
     "x-forwarded-proto",
     "x-real-ip",
 ];

@@ -12,6 +12,11 @@ const NO_NETWORK = /Failed to load resource: net::ERR_|net::ERR_INTERNET_DISCONN
 
 /** @typedef {import("playwright-core").Page} Page */
 
+/** Lets proxies, and pages of other origins of this machine, use the nodes of a test file without a token. */
+export function openNodesOnPurpose() {
+  process.env.GRAPEVINE_INSECURE = "true";
+}
+
 /** Starts the browser that is named in `CHROMIUM`, or Debian's. @param {string[]} flags */
 export function startBrowser(...flags) {
   return chromium.launch(launchOptions(flags));

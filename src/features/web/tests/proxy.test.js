@@ -6,7 +6,9 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../clients/javascript/src/client.js";
 import { Cluster, program, until, unusedAddress } from "../../../../clients/javascript/tests/cluster.js";
-import { startBrowser, visit } from "./browser.js";
+import { openNodesOnPurpose, startBrowser, visit } from "./browser.js";
+
+openNodesOnPurpose();
 
 /** @type {Cluster} */
 let cluster;

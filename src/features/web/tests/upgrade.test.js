@@ -7,7 +7,9 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { Grapevine } from "../../../../clients/javascript/src/client.js";
 import { Cluster, program, until } from "../../../../clients/javascript/tests/cluster.js";
-import { copiedKeys, startBrowser, visit } from "./browser.js";
+import { copiedKeys, openNodesOnPurpose, startBrowser, visit } from "./browser.js";
+
+openNodesOnPurpose();
 
 /** @typedef {import("playwright-core").Browser} Browser */
 /** @typedef {import("../../../../clients/javascript/tests/cluster.js").Node} Node */

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, startBrowser, visit } from "../browser.js";
+import { barriers, openNodesOnPurpose, startBrowser, visit } from "../browser.js";
+
+openNodesOnPurpose();
 
 /** @import { Page } from "playwright-core" */
 /** @import { Member } from "../../../../../clients/javascript/src/client.js" */

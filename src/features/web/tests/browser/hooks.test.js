@@ -9,7 +9,9 @@ import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 import { Grapevine, uuid } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, Link, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { startBrowser, visit } from "../browser.js";
+import { openNodesOnPurpose, startBrowser, visit } from "../browser.js";
+
+openNodesOnPurpose();
 
 /** @typedef {import("playwright-core").Page} Page */
 

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, startBrowser, visit } from "../browser.js";
+import { barriers, openNodesOnPurpose, startBrowser, visit } from "../browser.js";
+
+openNodesOnPurpose();
 
 test("the page draws the partitions of each node, and says which cannot be reached", async (t) => {
   const [cluster, browser] = await Promise.all([Cluster.start(2), startBrowser()]);

@@ -6,7 +6,9 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { startBrowser, visit } from "../browser.js";
+import { openNodesOnPurpose, startBrowser, visit } from "../browser.js";
+
+openNodesOnPurpose();
 
 const EXAMPLE = new URL("../../../../../examples/notes/", import.meta.url);
 

@@ -6,7 +6,9 @@ import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, later, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, extendFormTimeout, startBrowser, visit } from "../browser.js";
+import { barriers, extendFormTimeout, openNodesOnPurpose, startBrowser, visit } from "../browser.js";
+
+openNodesOnPurpose();
 
 /** @type {Cluster} */
 let cluster;
