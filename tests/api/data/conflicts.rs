@@ -259,12 +259,13 @@ async fn a_path_keeps_its_newest_hundred_conflicts() {
         api.send("PUT", &format!("/v1/{item}"), &json!({"name": "Ada"}))
             .await;
         let edit = |number: usize| {
-            json!({"id": Uuid::from_u128((number as u128 + 1) << 96), "at": 1_000 + number,
+            json!({"id": Uuid::from_u128((number as u128 + 1) << 96), "at": number * 60_000,
                 "collection": collection, "key": "a", "op": "patch",
                 "patch": {"note": format!("{number:03}")}})
         };
         for number in 0..110 {
-            let edits = json!({"now": 1_000 + number, "edits": [edit(number)]});
+            // A minute lies between two edits, so the delays of the requests do not order them.
+            let edits = json!({"now": 110 * 60_000, "edits": [edit(number)]});
             api.send("POST", "/v1/merge", &edits).await;
         }
         let newest: Vec<_> = (9..109).map(|number| format!("{number:03}")).collect();
