@@ -296,7 +296,8 @@ def test_a_replaced_computer_refuses_writes_until_it_is_invited_again(hub, open_
         computer.stop()
     eventually(hub.alive, {"hub"})
     old.settings["join"] = invite(hub, "goma")
-    old.start(env=ENVIRONMENT).token = own_token(old)
+    old.start(env=ENVIRONMENT)
+    old.token = own_token(old)
     # It learns of its new token with the first sync.
     eventually(lambda: old.send("PUT", "/v1/kv/goma/a", "1").status, 204)
     eventually(lambda: keys(hub), ["goma/a"])
