@@ -334,6 +334,26 @@ test("a revocation does not bring a deleted guard back", async (t) => {
   }
 });
 
+test("a share creates its guard, also after a revocation that has created none", async (t) => {
+  for (const [isSameMember, isOffline] of [
+    [true, true],
+    [true, false],
+    [false, true],
+    [false, false],
+  ]) {
+    const [ann, bob] = [await new User(t, site.cluster).open(), new User(t, site.cluster)];
+    await untilSynced(ann.copy);
+    if (isOffline) ann.connect(0, "offline");
+    await ann.copy.share(ann.board(), isSameMember ? bob.member : "sub:cy", "none");
+    if (!isOffline) await untilSynced(ann.copy);
+    await ann.copy.share(ann.board(), bob.member, "read");
+    ann.connect();
+    await untilSynced(ann.copy);
+    const { status } = await bob.request("GET", `/v1/maps/${ann.board()}1`);
+    assert.deepEqual([status, await ann.copy.pending()], [404, []], `${isSameMember} ${isOffline}`);
+  }
+});
+
 test("a revocation takes its member out of an older edit that is still pending", async (t) => {
   const { ann, bob, board, share } = await sharedBoard(t, "read");
   const guard = board.slice(0, -1);

@@ -4,7 +4,7 @@ import { GrapevineError } from "../../error.js";
 import { uuid } from "../../util.js";
 import { entityOf, rowKey } from "../database.js";
 import { applyEdits, baseOf, createdPaths, editIds, isRemoval } from "../edits.js";
-import { changedMembers } from "../members.js";
+import { changedMembers, grantsRole } from "../members.js";
 import { mergeMembers } from "../merge_patch.js";
 import { entityEdits, groupBy, isCount, MAX_EDITS } from "../queue.js";
 import { rowWriter } from "../rows.js";
@@ -77,7 +77,13 @@ export async function enqueue({ entities, edits: queue, meta, setAside }, given,
         (await rowWriter({ entities, meta }))({ collection, key, value: read });
       const isKnown = mustBeNew || row?.round || (isCopied(edit) && !isFiltered(edit));
       const ownSince = current?.versions?.ownSince;
-      for (const part of partsOf(edit, read, current, isKnown)) {
+      // A revocation creates no guard, so a share cannot rely on an earlier change of a role for that.
+      const createsGuard =
+        members && !row && grantsRole(edit) && edits.every((other) => other.members);
+      const parts = createsGuard
+        ? partsOf(edit, undefined, undefined, false)
+        : partsOf(edit, read, current, isKnown);
+      for (const part of parts) {
         const first = part.patch && edits.find(({ version }) => version === part.version);
         const pending = /** @type {PendingEdit} */ ({
           ...part,
