@@ -105,7 +105,7 @@ impl Patch {
             Change::Merge(_) => false,
         };
         self.roles()
-            .is_some_and(|roles| roles.0.values().all(revokes))
+            .is_some_and(|roles| !roles.0.is_empty() && roles.0.values().all(revokes))
     }
 
     /// Returns the value by which the patch replaces the field `name` as a whole.
