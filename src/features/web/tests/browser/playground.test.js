@@ -64,13 +64,13 @@ test("the tour splits the cluster and merges it, and a new node gets the result"
 /**
  * Runs the commands of the README that follow `dev`, on free ports. The comment of a command is part of its output.
  * Returns the node that they start.
- * @param {import("node:test").TestContext} context @param {{ cwd: string, output: string }} dev
+ * @param {import("node:test").TestContext} context @param {{ cwd: string, output: string }} dev @param {string} pageUrl
  */
-async function followReadme(context, { cwd, output }) {
+async function followReadme(context, { cwd, output }, pageUrl) {
   const rows = output.split("\n").filter((line) => line.includes(" node-"));
   const [http, , peer] = [0, 1, 2].map((column) => rows.map((row) => row.match(/127\.0\.0\.1:\d+/g)?.[column]));
   /** @type {Record<string, string | undefined>} */
-  const addresses = { 7801: http[0], 7802: http[1], 7803: http[2], 7901: peer[0] };
+  const addresses = { 7800: new URL(pageUrl).host, 7801: http[0], 7802: http[1], 7803: http[2], 7901: peer[0] };
   Object.assign(addresses, { 7820: await unusedAddress(), 7920: await unusedAddress() });
   const readme = await readFile(new URL("../../../../../README.md", import.meta.url), "utf8");
   const script = [...readme.matchAll(/```sh\n(.*?)```/gs)]
@@ -104,7 +104,7 @@ async function followReadme(context, { cwd, output }) {
 
 test("the README prints what it says, and the tour works with its fourth node and after its end", async (context) => {
   const { dev, page, errors, node, click, shows } = await open(context);
-  const vanProcess = await followReadme(context, dev);
+  const vanProcess = await followReadme(context, dev, page.url());
   const ada = await (await fetch(`${await node(1).getByRole("link").first().getAttribute("href")}/v1/contacts/ada`)).json();
   assert.deepEqual([ada.name, ada.phones.length], ["Ada Lovelace", 1]);
 
