@@ -243,6 +243,15 @@ for (const layout of [[], ["--replication-factor=2"]])
       assert.notEqual((await maps.get(`${board}1`))?.text, "late");
     });
 
+    test("a patch without a role creates a guard, unlike a revocation", async (t) => {
+      const { client, name } = new User(t, site.cluster);
+      const exists = async (id, members) => {
+        await client.maps.patch(`users/${name}/boards/${id}`, { members });
+        return Boolean(await client.maps.get(`users/${name}/boards/${id}`));
+      };
+      assert.deepEqual([await exists(1, {}), await exists(2, { "sub:bob": "none" })], [true, false]);
+    });
+
     test("a purge of the owner names the shared folders, and needs a flag for them", async (t) => {
       const { ann, board } = await boards(t);
       const purge = (shared = false) =>
