@@ -3458,7 +3458,7 @@ export interface Replacement {
   old: string;
 }
 /**
- * What a cluster knows of a replica id.
+ * The result of the check of a replica id.
  */
 export interface ReplicaInfo {
   /**

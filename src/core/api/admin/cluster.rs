@@ -248,7 +248,7 @@ pub struct Alarms {
     pub clashes: u64,
 }
 
-/// What a cluster knows of a replica id.
+/// The result of the check of a replica id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaInfo {
     /// True if a node has ever written to this cluster under the id.
