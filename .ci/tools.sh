@@ -66,9 +66,8 @@ use_python() {
 
 # use_npm FOLDER: installs the packages in the lock file of this folder, unless they are installed already.
 use_npm() {
-    has npm npm || return 1
-    if ! node -e 'const [a, b] = process.versions.node.split("."); process.exit(a > 20 || (a == 20 && b >= 19) ? 0 : 1)'; then
-        skipped "Node 20.19 or newer is missing"
+    if ! node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; then
+        skipped "Node 26 or newer is missing"
         return 1
     fi
     local installed=$1/node_modules/.package-lock.json

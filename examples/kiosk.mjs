@@ -1,13 +1,13 @@
 // A kiosk that sells without a network: see docs/guides/kiosk.md.
 // It reads one product code on each line, as a barcode scanner types them.
 import { createInterface } from "node:readline";
+import { DatabaseSync } from "node:sqlite";
 import { Grapevine, LocalCopy, sqliteStorage, uuid } from "grapevine-client";
-import Database from "libsql";
 
 const { GRAPEVINE_NODE = "localhost:7801", GRAPEVINE_TOKEN, KIOSK = "1" } = process.env;
 const client = new Grapevine({ nodes: GRAPEVINE_NODE.split(","), token: GRAPEVINE_TOKEN });
 const copy = await LocalCopy.open(client, {
-  storage: sqliteStorage(new Database("kiosk.db")),
+  storage: sqliteStorage(new DatabaseSync("kiosk.db")),
   collections: ["maps", "counters"],
   prefix: ["products/", `kiosks/${KIOSK}/`],
 });

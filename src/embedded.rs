@@ -234,7 +234,7 @@ impl Node {
         let service = Arc::clone(&self.parts.service);
         let _no_writes = service.local.refuse_writes().await;
         let status = self.cluster().status().await;
-        let members = status.map(|status| status.members).unwrap_or_default();
+        let members = status.map_or_default(|status| status.members);
         let timeout = if members.iter().filter(|member| member.alive).count() > 1 {
             HANDOVER_TIME
         } else if members.len() > 1 || !self.parts.seeds.borrow().is_empty() {

@@ -35,7 +35,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - run: cargo install cargo-deny --locked
       - uses: taiki-e/install-action@v2
         with:
@@ -99,7 +99,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - name: Install the tools
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"

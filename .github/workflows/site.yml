@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     # The tests need root to install Chromium.
-    container: node:22-bookworm
+    container: node:26-bookworm
     steps:
       - uses: actions/checkout@v5
       - uses: taiki-e/install-action@v2

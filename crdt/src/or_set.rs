@@ -103,7 +103,6 @@ impl<T: Ord + Clone> OrSet<T> {
     }
 
     /// Returns the members, sorted.
-    #[must_use]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> {
         self.members.keys()
     }

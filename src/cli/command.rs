@@ -130,7 +130,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs the command that the process arguments name, until it ends.
-#[must_use]
 pub fn run() -> ExitCode {
     with_main_stack(run_command).unwrap_or_else(|error| failure::report(&error.into()))
 }
@@ -245,7 +244,7 @@ mod tests {
         for (path, command) in found {
             let help = [command.get_after_help(), command.get_after_long_help()];
             let help = help
-                .map(|text| text.map(ToString::to_string).unwrap_or_default())
+                .map(|text| text.map_or_default(ToString::to_string))
                 .join("\n");
             let examples: Vec<&str> = help
                 .lines()

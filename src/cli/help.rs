@@ -60,7 +60,7 @@ pub(super) fn with_sections(command: Command) -> Command {
 pub(super) fn with_tip(mut error: clap::Error) -> clap::Error {
     let word = error.get(ContextKind::InvalidSubcommand);
     let word = word.or_else(|| error.get(ContextKind::InvalidArg));
-    let tip = match word.map(ToString::to_string).unwrap_or_default().as_str() {
+    let tip = match word.map_or_default(ToString::to_string).as_str() {
         "status" | "info" | "nodes" | "peers" => "`grapevine cluster status` shows the nodes",
         "ping" => "`grapevine health` checks which nodes respond",
         "decr" | "decrement" => "`incr` with a negative amount counts down",

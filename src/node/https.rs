@@ -38,7 +38,12 @@ pub(super) fn client_config() -> ClientConfig {
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
-    ClientConfig::builder_with_provider(ring::default_provider().into())
+    #[expect(
+        deprecated,
+        reason = "post-quantum key exchange needs aws-lc, a long build in C"
+    )]
+    let provider = ring::default_provider();
+    ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_root_certificates(roots)

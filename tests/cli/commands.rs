@@ -66,7 +66,7 @@ async fn kv_returns_the_stored_bytes_unchanged() {
     text_of(&node, &["kv", "delete", "a/text", "a/text"]);
     let gone = run_on(&node, &["kv", "get", "a/text"]);
     assert_eq!(gone.status.code(), Some(1));
-    assert!(gone.stdout.is_empty());
+    assert_eq!(gone.stdout, b"");
     assert_eq!(error_message(&gone).lines().count(), 1);
 }
 
@@ -162,7 +162,7 @@ async fn a_set_can_be_replaced_and_a_topic_deleted() {
     lines("topic post news hello");
     for _ in 0..2 {
         lines("topic delete news");
-        assert!(lines("topic list").is_empty());
+        assert_eq!(lines("topic list"), [] as [serde_json::Value; 0]);
     }
 }
 
@@ -287,7 +287,7 @@ async fn unreachable_nodes_wrong_arguments_and_unknown_results_have_their_own_ex
         let output = run_on(&down, arguments);
         let stderr = error_message(&output);
         assert_eq!(output.status.code(), Some(3), "{arguments:?}: {stderr}");
-        assert!(output.stdout.is_empty());
+        assert_eq!(output.stdout, b"");
         assert_eq!(stderr.lines().count(), 1, "{stderr}");
         assert!(stderr.contains(&down), "{stderr}");
     }
@@ -510,6 +510,6 @@ async fn the_conflicts_of_a_deleted_map_are_listed_with_their_paths_and_settled(
         let row: Vec<_> = row.split_whitespace().collect();
         assert_eq!(row[2..5], ["checks/a~1c", "1", "(deleted)"]);
         assert_eq!(lines(&format!("map {action} van {}", row[1])), [result]);
-        assert!(lines("map conflicts").is_empty());
+        assert_eq!(lines("map conflicts"), [] as [serde_json::Value; 0]);
     }
 }

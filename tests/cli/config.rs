@@ -222,7 +222,7 @@ fn a_wrong_setting_is_refused_with_its_allowed_values_before_any_file_is_opened(
             assert!(stderr.contains(part), "no {part:?} in {stderr:?}");
         }
         assert_eq!(stderr.lines().count(), 1, "{stderr}");
-        assert!(output.stdout.is_empty());
+        assert_eq!(output.stdout, b"");
         assert!(!data.exists(), "the data directory was created: {stderr}");
     }
 }

@@ -140,7 +140,7 @@ async fn contacts_are_written_from_flags_and_from_json() {
     );
     assert_eq!(json_of(&node, &["contacts", "list"]).len(), 2);
     assert!(text_of(&node, &["contacts", "list"]).contains("Nguyễn"));
-    assert!(text_of(&node, &["contacts", "conflicts"]).is_empty());
+    assert_eq!(text_of(&node, &["contacts", "conflicts"]), "");
     text_of(&node, &["contacts", "delete", "grace"]);
     assert_eq!(
         run_on(&node, &["contacts", "delete", "grace"])

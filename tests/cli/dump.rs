@@ -292,7 +292,7 @@ async fn a_dump_keeps_photos_and_all_properties_of_cards() {
     let expected = cards(&from).await;
     for _ in 0..2 {
         report(&load(&nodes[1], &file));
-        assert!(cards(&to).await == expected);
+        assert_eq!(cards(&to).await, expected);
     }
     let loaded = to.bytes(Method::GET, "/v1/contacts/ada/photo", None).await;
     assert!(loaded.expect("there is a photo") == photo);
@@ -351,5 +351,8 @@ async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dump
     let items = items(&second);
     assert_eq!(items[0]["counter"]["value"], "-18446744073709551615");
     assert_eq!(items[1]["counter"]["value"], u64::MAX);
-    assert!(items[2]["map"]["fields"] == json!({"a": many, "b": many, "c/": object, "d": null}));
+    assert_eq!(
+        items[2]["map"]["fields"],
+        json!({"a": many, "b": many, "c/": object, "d": null})
+    );
 }

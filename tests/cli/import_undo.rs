@@ -38,7 +38,10 @@ async fn an_import_has_a_preview_and_can_be_undone_after_a_restart() {
     );
     let undone = text_of(&url, &["contacts", "undo-import", id]);
     assert_eq!(undone.trim(), "1 moved to the trash");
-    assert!(json_of(&url, &["contacts", "list"]).is_empty());
+    assert_eq!(
+        json_of(&url, &["contacts", "list"]),
+        [] as [serde_json::Value; 0]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -146,7 +146,7 @@ fn equal_records_without_a_key_all_arrive_unchanged_and_once() {
             json!(all).to_string().as_bytes(),
         ));
     }
-    assert!(records(&node.url(), "") == all);
+    assert_eq!(records(&node.url(), ""), all);
 }
 
 #[test]

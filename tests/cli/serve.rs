@@ -25,7 +25,7 @@ fn a_node_prints_its_addresses_and_exits_with_zero_after_sigterm() {
     // Panics unless the exit code is 0.
     node.terminate();
     let log = fs::read_to_string(directory.path().join("one.log")).expect("the log file exists");
-    assert!(!log.is_empty());
+    assert_ne!(log, "");
     for line in log.lines() {
         let line: Value = serde_json::from_str(line).expect("every line is JSON");
         assert!(line["level"].is_string(), "{line}");

@@ -1,7 +1,7 @@
 /**
  * A client for Grapevine, an offline-first database in which every node accepts writes at any time.
  *
- * It runs in browsers and in Node 20.3 or later, and needs nothing else. React Native needs Expo,
+ * It runs in browsers and in Node 26 or later, and needs nothing else. React Native needs Expo,
  * and a call of `setPlatform`. Every node serves the client at `/client.js`.
  *
  * ```js

@@ -34,7 +34,6 @@ before(async () => {
   admin.token = (await admin.tokens.createFirst()).token;
   await mkdir(inProject("node_modules"));
   await symlink(CLIENT, inProject("node_modules/grapevine-client"));
-  await symlink(join(CLIENT, "node_modules/libsql"), inProject("node_modules/libsql"));
   await copyFile(join(CLIENT, "../../examples/kiosk.mjs"), inProject("kiosk.mjs"));
   const guide = await readFile(join(CLIENT, "../../docs/guides/kiosk.md"), "utf8");
   const env = { PATH: `${dirname(program)}:${process.env.PATH}`, GRAPEVINE_NODE: link.url, GRAPEVINE_TOKEN: admin.token };

@@ -4,12 +4,13 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import Database from "libsql";
 import { createElement } from "react";
 import { renderToString } from "react-dom/server";
 import { Grapevine, LocalCopy, sqliteStorage } from "../src/client.js";
 import { CopyProvider } from "../src/react.js";
 import { Cluster, Link } from "./cluster.js";
-import { Database, temporaryPath } from "./sqlite.js";
+import { temporaryPath } from "./sqlite.js";
 
 /** @type {Cluster} */
 let cluster;

@@ -1,11 +1,11 @@
-// SQLite files for tests. `SQLITE_DRIVER` can name another driver, such as `node:sqlite`.
+// SQLite files for tests. `SQLITE_DRIVER` can name another driver, such as `libsql`.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-const driver = await import(process.env.SQLITE_DRIVER ?? "libsql");
+const driver = await import(process.env.SQLITE_DRIVER ?? "node:sqlite");
 
-/** @type {typeof import("libsql")} */
+/** @type {typeof import("node:sqlite").DatabaseSync} */
 export const Database = driver.DatabaseSync ?? driver.default;
 
 let directory = "";

@@ -18,7 +18,7 @@ impl Entity {
     /// brought the entity back on purpose, or because its writer did not know of the removal.
     #[must_use]
     pub fn seen(&self, key: &FieldKey) -> CausalContext {
-        let mut seen = self.field(key).map(Field::seen).unwrap_or_default();
+        let mut seen = self.field(key).map_or_default(Field::seen);
         for (removal, _) in self.removals() {
             seen.insert(removal.dot);
         }

@@ -54,7 +54,7 @@ impl<'a> LwwMapView<'a> {
     /// greatest rank first.
     #[must_use]
     pub fn conflicts(self, name: &str) -> &'a [Cell] {
-        self.field(name).map(Field::conflicts).unwrap_or_default()
+        self.field(name).map_or_default(Field::conflicts)
     }
 
     /// Returns the visible names and values, sorted by name. Returns nothing if the map is removed.
@@ -94,7 +94,7 @@ impl<'a> LwwMapView<'a> {
         let mut cells = self.remove(dot);
         for (key, field) in self.entity.fields() {
             if field.cells().any(|cell| cell.bytes().is_some()) {
-                let seen = key.attribute().map(|_| field.seen()).unwrap_or_default();
+                let seen = key.attribute().map_or_default(|_| field.seen());
                 let rank = Rank::at(time);
                 cells.push(FieldCell::new(
                     key.clone(),

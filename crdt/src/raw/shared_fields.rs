@@ -61,17 +61,13 @@ impl SharedFields {
     pub(crate) fn take(&mut self) -> impl Iterator<Item = (FieldKey, Field)> + use<> {
         let shared = self.0.take().map(Arc::unwrap_or_clone);
         shared
-            .map(|shared| shared.root.into_entries())
-            .unwrap_or_default()
+            .map_or_default(|shared| shared.root.into_entries())
             .into_iter()
     }
 
     #[inline]
     pub(crate) fn totals(&self) -> CellTotals {
-        self.0
-            .as_ref()
-            .map(|shared| shared.totals)
-            .unwrap_or_default()
+        self.0.as_ref().map_or_default(|shared| shared.totals)
     }
 
     #[inline]
@@ -81,14 +77,12 @@ impl SharedFields {
 
     #[inline]
     pub(crate) fn iter(&self) -> Iter<'_> {
-        self.root().map(Chunk::iter).unwrap_or_default()
+        self.root().map_or_default(Chunk::iter)
     }
 
     /// Returns the fields from `first` on.
     pub(crate) fn iter_from(&self, first: &FieldKey) -> Iter<'_> {
-        self.root()
-            .map(|root| root.iter_from(first))
-            .unwrap_or_default()
+        self.root().map_or_default(|root| root.iter_from(first))
     }
 
     pub(crate) fn get(&self, key: &FieldKey) -> Option<(&FieldKey, &Field)> {

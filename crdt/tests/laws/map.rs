@@ -81,7 +81,7 @@ fn an_edit_that_has_seen_both_values_resolves_the_conflict() {
     take(&mut here, cells);
     there.merge(&here);
     assert_eq!(LwwMapView::new(&there).get("name"), Some(&b"Ada Eva"[..]));
-    assert!(LwwMapView::new(&there).conflicts("name").is_empty());
+    assert_eq!(LwwMapView::new(&there).conflicts("name"), []);
 }
 
 /// An edit that was written with a slow clock must not lose to a write that it had seen.
@@ -97,7 +97,7 @@ fn an_edit_replaces_a_write_that_it_had_seen_even_with_a_lower_rank() {
         LwwMapView::new(&entity).get("name"),
         Some(&b"slow clock"[..])
     );
-    assert!(LwwMapView::new(&entity).conflicts("name").is_empty());
+    assert_eq!(LwwMapView::new(&entity).conflicts("name"), []);
 }
 
 #[test]

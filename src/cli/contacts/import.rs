@@ -251,7 +251,7 @@ fn print_rejected(report: &ImportReport) {
     }
     let is_rejected = |card: &&CardReport| card.problem.is_some() || !card.rejected.is_empty();
     for card in report.cards.iter().filter(is_rejected).take(MAX_NAMED) {
-        let name = card.name.as_deref().map(printable).unwrap_or_default();
+        let name = card.name.as_deref().map_or_default(printable);
         if let Some(why) = &card.problem {
             eprintln!("grapevine: card {}: {}", card.index, printable(why));
         }

@@ -23,10 +23,7 @@ pub(super) async fn welcome(
         table.add_row([
             config.name.clone(),
             node.url(),
-            config
-                .redis
-                .map(|address| address.to_string())
-                .unwrap_or_default(),
+            config.redis.map_or_default(|address| address.to_string()),
             config.peer.to_string(),
             config.data.display().to_string(),
         ]);

@@ -35,7 +35,7 @@ pub(super) fn report_opening() {
 /// Runs while the node serves requests.
 pub(super) async fn report_readiness(service: &Service) -> Infallible {
     if env::var_os("NOTIFY_SOCKET").is_none() {
-        return pending().await;
+        pending::<()>().await;
     }
     let deadline = Instant::now() + MAX_READINESS_WAIT;
     while !failed_checks(service).is_empty() && Instant::now() < deadline {

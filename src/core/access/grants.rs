@@ -237,7 +237,7 @@ impl Grants {
     async fn reserve_slot(&self, max_grants: usize, now_ms: u64) -> Result<(), GrantError> {
         if self
             .free_slots
-            .fetch_update(Relaxed, Relaxed, |free| free.checked_sub(1))
+            .try_update(Relaxed, Relaxed, |free| free.checked_sub(1))
             .is_ok()
         {
             return Ok(());

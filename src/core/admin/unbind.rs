@@ -47,7 +47,6 @@ pub struct Unbinding {
 impl Unbinding {
     /// Unbinds keys. Returns the report and the new session token. After an error, some keys may be
     /// unbound, and the request can be repeated.
-    #[must_use]
     pub fn unbind<'a>(
         &'a self,
         caller: &'a Caller,

@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// How long the state of a dead node is kept.
-const DEAD_NODE_GRACE: Duration = Duration::from_secs(10 * 60);
+const DEAD_NODE_GRACE: Duration = Duration::from_mins(10);
 
 /// How long a node may be silent before it counts as dead, as a multiple of its usual interval.
 const PHI_THRESHOLD: f64 = 8.0;

@@ -83,7 +83,6 @@ pub(crate) struct Encrypted;
 /// Serves the API, with the routes of `features`, until `shutdown` is cancelled. While the node
 /// drains, `/readyz` says that it is shutting down, and each connection is closed after its next
 /// response.
-#[must_use]
 pub fn serve(
     listener: TcpListener,
     state: HttpState,

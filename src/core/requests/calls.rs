@@ -95,7 +95,6 @@ impl Calls {
     }
 
     /// Serves the calls of other nodes, until `stopping` is cancelled.
-    #[must_use]
     pub fn serve(&self, endpoint: Endpoint, stopping: CancellationToken) -> BoxFuture<'static, ()> {
         let driver = self.local.cluster.driver();
         let incoming = driver.and_then(|driver| driver.calls.take_incoming(EndpointId::Replicas));

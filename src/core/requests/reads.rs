@@ -48,7 +48,6 @@ impl Reads {
 
     /// Like [`Self::read`], for the entity `id`. If that belongs to a set, the reader has its
     /// state.
-    #[must_use]
     pub fn read_entity<'a>(
         &'a self,
         caller: &'a Caller,

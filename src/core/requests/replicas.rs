@@ -297,7 +297,6 @@ impl ReplicaSwitch {
 }
 
 /// Returns a stream with an item for each later change of `channel`. It never ends.
-#[must_use]
 pub fn change_stream<T: Send + Sync + 'static>(
     mut channel: watch::Receiver<T>,
 ) -> BoxStream<'static, ()> {

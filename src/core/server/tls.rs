@@ -127,6 +127,10 @@ impl std::fmt::Debug for Certificate {
 impl Tls {
     /// Reads the certificate chain in `cert` and its private key in `key`.
     pub fn open(cert: &Path, key: &Path) -> Result<Self, TlsError> {
+        #[expect(
+            deprecated,
+            reason = "post-quantum key exchange needs aws-lc, a long build in C"
+        )]
         let provider = Arc::new(ring::default_provider());
         let files = Files::read(cert, key)?;
         warn_if_shared(key);

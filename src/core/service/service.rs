@@ -379,7 +379,6 @@ impl Service {
     /// Serves the calls of other nodes and delivers hints, until `stopping` is cancelled. A node
     /// without this future cannot take part in sharding, and confirms no writes. `endpoint` has the
     /// calls of the features.
-    #[must_use]
     pub fn serve_calls(
         &self,
         mut endpoint: Endpoint,

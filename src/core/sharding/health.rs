@@ -7,7 +7,7 @@ use grapevine_telemetry::metrics::{Exposition, to_f64};
 
 /// Adds the metrics of the layout. They are 0 without one.
 pub(crate) fn measure_sharding(map: Option<&ShardMap>, out: &mut Exposition) {
-    let status = map.map(count_partitions).unwrap_or_default();
+    let status = map.map_or_default(count_partitions);
     let copies = status.replication_factor.into();
     let incomplete = status.under_replicated;
     let mut gauge = |name, help, value: usize| out.gauge(name, help, to_f64(value));

@@ -486,7 +486,6 @@ impl Store {
     }
 
     /// Returns the meter of a prefix. The first call scans the prefix, while writes go on.
-    #[must_use]
     pub fn usage_meter(&self, prefix: &str) -> BoxFuture<'_, Result<Arc<UsageMeter>, StoreError>> {
         let meter = lock(&self.inner.publication.meters).get_or_insert(prefix);
         Box::pin(async move {

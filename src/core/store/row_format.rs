@@ -139,8 +139,7 @@ pub(super) fn partition_end(partition: PartitionId) -> Vec<u8> {
     partition
         .get()
         .checked_add(1)
-        .map(|next| vec![next])
-        .unwrap_or_default()
+        .map_or_default(|next| vec![next])
 }
 
 /// Returns the bounds of the entity keys of `partition` that follow `after`. Both are exclusive.

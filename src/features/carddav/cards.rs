@@ -54,9 +54,7 @@ impl Client {
         let state = digests.fold(0, u128::wrapping_add);
         let name = book_name(&book);
         let grant = self.caller.principal.grant();
-        let holder = grant
-            .map(|grant| grant.name().to_owned())
-            .unwrap_or_default();
+        let holder = grant.map_or_default(|grant| grant.name().to_owned());
         let may_write = grant.is_none_or(|grant| {
             grant.role() >= Role::Write && grant.scope().overlaps(Role::Write, Collection::Contacts)
         });

@@ -35,7 +35,7 @@ impl ContactsRequest {
     /// Identifies the list. A search has no `order`. The ids that the client may see begin with
     /// `prefix`.
     fn hash(&self, order: Option<ContactOrder>, prefix: &str) -> [u8; 8] {
-        let order = order.map(|order| order.to_string()).unwrap_or_default();
+        let order = order.map_or_default(|order| order.to_string());
         let group = self.group.as_deref().unwrap_or("\0");
         let mut hasher = blake3::Hasher::new();
         for part in [&self.search, group, &order, prefix] {

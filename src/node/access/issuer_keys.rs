@@ -169,7 +169,7 @@ async fn fetch(url: &Uri, tls: &Arc<ClientConfig>) -> Result<Value, BoxError> {
     // Without TLS, a proxy could replace the keys.
     let proxies = match url.scheme_str() {
         Some("https") => Matcher::from_env(),
-        _ => Matcher::builder().build(),
+        _ => Matcher::builder().build_lossy(),
     };
     let stream = open_stream(url, Arc::clone(tls), &proxies).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;

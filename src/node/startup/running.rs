@@ -79,7 +79,6 @@ pub struct NodeCore {
 
 impl NodeCore {
     /// Starts a node that binds only the address `peer`.
-    #[must_use]
     pub fn start_without_servers(
         mut config: NodeConfig,
     ) -> BoxFuture<'static, Result<Self, NodeError>> {

@@ -47,7 +47,6 @@ impl Node {
     }
 
     /// The same as [`Self::start`], with a `switch` that can cut the node off from its peers.
-    #[must_use]
     pub fn start_with_switch(
         config: NodeConfig,
         switch: NetworkSwitch,
@@ -122,7 +121,6 @@ impl Node {
 
     /// Stops the node: the servers finish the accepted requests, sync sends the committed writes,
     /// and the store closes its files.
-    #[must_use]
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.core.announce_stop();

@@ -359,9 +359,7 @@ impl NodeView {
             let ourselves = MemberStatus {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 features: self.node.config.features,
-                secret_fingerprints: listed
-                    .map(|member| member.secret_fingerprints)
-                    .unwrap_or_default(),
+                secret_fingerprints: listed.map_or_default(|member| member.secret_fingerprints),
                 leaf: local.is_leaf,
                 ephemeral: local.ephemeral,
                 alive: true,

@@ -236,7 +236,7 @@ impl TopicScan {
     /// are gone. Also returns when the topic needs its next check, if it does not change.
     fn excess(&self, snapshot: &Snapshot) -> Result<(Vec<EntityId>, Option<u64>), StoreError> {
         let settings = snapshot.entity(&self.topic.settings_id())?;
-        let retention = settings.as_ref().map(Retention::read).unwrap_or_default();
+        let retention = settings.as_ref().map_or_default(Retention::read);
         let retention = retention.within(self.max_retention);
         if retention == Retention::default() {
             return Ok((Vec::new(), None));

@@ -124,7 +124,7 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
     let edited = group("Sailors", &["a1", "d1"]);
     assert_eq!(mac.put("g1.vcf", ("If-Match", &tag), &edited).await, 204);
     assert_eq!(crew("Sailors").await, ["Ada", "Cleo", "Dan"]);
-    assert!(crew("Crew").await.is_empty());
+    assert_eq!(crew("Crew").await, [] as [String; 0]);
     let four = server
         .request("GET", "/dav/contacts/g1.vcf")
         .header("Accept", "text/vcard; version=4.0");
@@ -134,7 +134,7 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
         "{four}"
     );
     assert_eq!(status(server.delete("/dav/contacts/g1.vcf")).await, 204);
-    assert!(crew("Sailors").await.is_empty());
+    assert_eq!(crew("Sailors").await, [] as [String; 0]);
     assert_eq!(status(server.get("/dav/contacts/g1.vcf")).await, 404);
     server.shutdown().await;
 }

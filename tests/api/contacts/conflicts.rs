@@ -179,10 +179,9 @@ async fn one_call_chooses_or_dismisses_a_conflict() {
     let contact = expect(dismissed, 200).await;
     assert_eq!(contact["phones"][0]["number"], "3");
     assert_eq!(contact["conflicts"], 0);
-    assert!(
-        listed(&server, "/v1/contacts/ada/conflicts")
-            .await
-            .is_empty()
+    assert_eq!(
+        listed(&server, "/v1/contacts/ada/conflicts").await,
+        [] as [serde_json::Value; 0]
     );
     let body = server
         .json("POST", &path(&items[2], "dismiss"), &json!({"value": 1}))
@@ -223,7 +222,10 @@ async fn a_missing_contact_has_no_conflicts() {
 #[tokio::test]
 async fn the_conflicts_of_all_contacts_are_in_one_list() {
     let server = TestNode::start_api().await;
-    assert!(listed(&server, "/v1/conflicts").await.is_empty());
+    assert_eq!(
+        listed(&server, "/v1/conflicts").await,
+        [] as [serde_json::Value; 0]
+    );
     let calm = json!({"name": "Calm"});
     let mut all = Vec::new();
     for id in ["ada", "bob", "cid"] {

@@ -68,7 +68,7 @@ async fn a_broken_file_is_refused_and_a_bad_row_is_rejected_alone() {
     expect_problem(map, 400, Some("map")).await;
     let request = server.request("POST", "/v1/contacts/import?map=a%3Dname");
     expect_problem(send(request.body("x")).await, 400, Some("map")).await;
-    assert!(names(&server).await.is_empty());
+    assert_eq!(names(&server).await, [] as [String; 0]);
     // A bad row is reported, and the others are imported.
     let report = import(&server, "Name,Notes\nAda,x\nEve,y,z\n,y\n").await;
     assert_eq!(

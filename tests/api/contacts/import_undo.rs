@@ -120,7 +120,10 @@ async fn each_import_puts_its_new_contacts_into_a_group_of_its_own() {
         let group = report["group"].as_str().expect("a group");
         assert_eq!(names(&server, &format!("group={group}")).await, [name]);
     }
-    assert!(names(&server, "q=imported").await.is_empty());
+    assert_eq!(
+        names(&server, "q=imported").await,
+        [] as [serde_json::Value; 0]
+    );
     let page = expect(server.get("/v1/imports?limit=1").await, 200).await;
     assert_eq!(page["items"][0]["name"], "crew.vcf");
     assert_eq!(page["items"][0]["created"], 1);

@@ -63,7 +63,7 @@ async fn the_trash_lists_and_finds_deleted_contacts_the_latest_first() {
     assert_eq!(ids(&server, &format!("since={since}")).await, ["cy", "ida"]);
     assert_eq!(ids(&server, "q=holm+id").await, ["ida"]);
     assert_eq!(ids(&server, "q=468555").await, ["ida"]);
-    assert!(ids(&server, "q=stays").await.is_empty());
+    assert_eq!(ids(&server, "q=stays").await, [] as [serde_json::Value; 0]);
     let first = trash(&server, "limit=2").await;
     assert_eq!(first["items"][1]["name"], "Ida Hölm");
     assert_eq!(

@@ -119,7 +119,10 @@ async fn one_list_has_the_conflicts_of_contacts_and_then_of_maps() {
     assert_eq!(api.keys("collection=contacts").await, ["az"]);
     assert_eq!(api.keys("collection=maps&prefix=b").await, ["b"]);
     for name in ["kv", "counters", "sets", "topics"] {
-        assert!(api.keys(&format!("collection={name}")).await.is_empty());
+        assert_eq!(
+            api.keys(&format!("collection={name}")).await,
+            [] as [serde_json::Value; 0]
+        );
     }
     let all = api.call("GET", "/v1/conflicts").await;
     for (index, collection, key) in [(0_usize, "contacts", "az"), (1, "maps", "a")] {
@@ -156,7 +159,7 @@ async fn a_limited_token_lists_only_its_own_conflicts() {
         let draft = json!({"role": "read", "collection": collection, limit: text});
         api.token = token_of(&api.world.token(&admin, draft).await);
         assert_eq!(api.keys("limit=1").await, keys);
-        assert!(api.keys("prefix=c").await.is_empty());
+        assert_eq!(api.keys("prefix=c").await, [] as [serde_json::Value; 0]);
         let other = api.request("GET", "/v1/conflicts?collection=sets");
         expect(send(other).await, 403).await;
     }
@@ -211,7 +214,10 @@ async fn settling_obeys_conditions_and_keeps_the_lifetime() {
             before.headers()["grapevine-expires"]
         );
         assert_eq!(expect(after, 200).await, json!({"n": expected}));
-        assert!(api.keys("collection=maps").await.is_empty());
+        assert_eq!(
+            api.keys("collection=maps").await,
+            [] as [serde_json::Value; 0]
+        );
         expect_problem(send(settle()).await, 404, None).await;
     }
     api.world.close().await;
@@ -283,7 +289,7 @@ async fn the_conflicts_of_a_contact_come_back_from_the_trash() {
     let before = api.call("GET", "/v1/contacts/a/conflicts").await;
     for action in ["restore", "undo", "restore"] {
         expect(send(api.request("DELETE", "/v1/contacts/a")).await, 204).await;
-        assert!(api.keys("limit=9").await.is_empty());
+        assert_eq!(api.keys("limit=9").await, [] as [serde_json::Value; 0]);
         api.call("POST", &format!("/v1/contacts/a/{action}")).await;
         let after = api.call("GET", "/v1/conflicts").await;
         assert_eq!(api.lost("contacts/a").await, ["old"]);

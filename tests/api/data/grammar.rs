@@ -293,14 +293,13 @@ async fn check_lifetimes(server: &TestNode, collection: &Collection, write: Writ
     for hour in ["3600", "1h", "3600000ms"] {
         item.write(write, &format!("initial_ttl={hour}")).await;
         let deadline = item.deadline().await.expect("a new item gets the lifetime");
-        server.clock.advance(Duration::from_secs(3_000));
+        server.clock.advance(Duration::from_mins(50));
         item.write(write, "initial_ttl=1h").await;
         assert_eq!(item.deadline().await, Some(deadline));
         server.clock.advance(Duration::from_secs(601));
-        assert!(
-            listed_keys(server, collection, "prefix=expiring")
-                .await
-                .is_empty()
+        assert_eq!(
+            listed_keys(server, collection, "prefix=expiring").await,
+            [] as [serde_json::Value; 0]
         );
     }
     for write in [write, EMPTY_PATCH] {

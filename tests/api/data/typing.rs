@@ -127,7 +127,7 @@ impl<'a> Field<'a> {
             });
         Reading {
             version,
-            text: value.pointer(self.target.2).map(text).unwrap_or_default(),
+            text: value.pointer(self.target.2).map_or_default(text),
             conflicts: conflicts.collect(),
         }
     }

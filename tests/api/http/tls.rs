@@ -13,7 +13,7 @@ use std::{
 use grapevine_client::{ClientError, ClientOptions};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::{
     ClientConfig, RootCertStore, SupportedProtocolVersion,
     crypto::ring,
@@ -38,7 +38,7 @@ use crate::support::{
 
 /// A certificate authority that is in no trust store.
 struct Authority {
-    certified: CertifiedKey,
+    issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Authority {
@@ -48,16 +48,14 @@ impl Authority {
         let kind = rcgen::DnType::CommonName;
         params.distinguished_name.push(kind, name);
         let key_pair = KeyPair::generate().expect("a key can be generated");
-        let cert = params
-            .self_signed(&key_pair)
-            .expect("the certificate can be signed");
+        let issuer = CertifiedIssuer::self_signed(params, key_pair);
         Self {
-            certified: CertifiedKey { cert, key_pair },
+            issuer: issuer.expect("the certificate can be signed"),
         }
     }
 
     fn pem(&self) -> String {
-        self.certified.cert.pem()
+        self.issuer.pem()
     }
 
     /// Issues a certificate for this machine. Returns it and its key in PEM.
@@ -65,8 +63,7 @@ impl Authority {
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
         let params = CertificateParams::new(names).expect("the names are valid");
         let key = KeyPair::generate().expect("a key can be generated");
-        let Self { certified } = self;
-        let cert = params.signed_by(&key, &certified.cert, &certified.key_pair);
+        let cert = params.signed_by(&key, &self.issuer);
         (
             cert.expect("the certificate can be signed").pem(),
             key.serialize_pem(),
@@ -153,6 +150,10 @@ async fn connect(
     let der =
         CertificateDer::from_pem_slice(authority.pem().as_bytes()).expect("the certificate is PEM");
     roots.add(der).expect("the file has a certificate");
+    #[expect(
+        deprecated,
+        reason = "post-quantum key exchange needs aws-lc, a long build in C"
+    )]
     let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(versions)
         .expect("the versions are supported")

@@ -13,7 +13,7 @@ use crate::support::{
 };
 
 const PERIOD: Duration = Duration::from_secs(10);
-const HOUR: Duration = Duration::from_secs(60 * 60);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Counts the writes and deletions of checkpoints that the node has made.
 fn checkpoint_writes(node: &TestNode) -> u64 {

@@ -18,7 +18,7 @@ use crate::support::{
     responses::send,
 };
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 pub(crate) const PROTOCOLS: [Protocol; 2] = [Protocol::Changes, Protocol::CardDav];
 const ADA: &str = r#"{"name": "Ada"}"#;
 

@@ -131,8 +131,7 @@ impl Values {
             .maps()
             .get("map")
             .await?
-            .map(|tagged| tagged.value)
-            .unwrap_or_default();
+            .map_or_default(|tagged| tagged.value);
         assert_eq!(Vec::from_iter(&map), self.map.iter().collect::<Vec<_>>());
         for key in ["k0", "k1"] {
             assert_eq!(node.sets().has("set", key).await?, self.set.contains(key));

@@ -137,7 +137,7 @@ async fn only_one_of_two_clones_gets_the_id_and_an_old_backup_never_does() {
         TestNode::start(config("shop")),
         TestNode::start(config("clone"))
     );
-    assert!((replica(&shop) == id) != (replica(&clone) == id));
+    assert_ne!((replica(&shop) == id), (replica(&clone) == id));
     count(&shop).await;
     count(&clone).await;
     let nodes = vec![shop, clone, hub];

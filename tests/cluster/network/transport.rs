@@ -345,7 +345,7 @@ async fn a_frame_of_several_megabytes_arrives_complete((left, right): (Connectio
     let large = long_summaries(300_000);
     assert!(left.sender.send_control(frame(&large)));
     let received = sending(&mut left, next(&mut right)).await;
-    assert!(received.expect("the frame is complete") == Some(large));
+    assert_eq!(received.expect("the frame is complete"), Some(large));
 }
 
 macro_rules! suite {

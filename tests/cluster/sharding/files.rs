@@ -72,7 +72,7 @@ async fn an_import_names_the_partitions_of_a_bundle_that_the_node_lacks() {
     assert_eq!(skipped, expected.map(PartitionId::get).collect::<Vec<_>>());
     assert!(!skipped.is_empty() && present(other) == before);
     let imported = client(one).bundles().import(&file).await;
-    assert!(imported.expect("it is imported").skipped.is_empty());
+    assert_eq!(imported.expect("it is imported").skipped, b"");
     gateway.shutdown().await;
 }
 

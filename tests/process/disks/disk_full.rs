@@ -116,7 +116,7 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
     let node = NodeProcess::start(start);
     let client = NodeClient::new(node.url());
     let acknowledged = write_until_refused(&client, 0).await;
-    assert!(!acknowledged.is_empty());
+    assert_ne!(acknowledged, [] as [String; 0]);
     // Reads still work, and writes of any size are refused.
     for _ in 0..3 {
         all_there(&client, &acknowledged).await;

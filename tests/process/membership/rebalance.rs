@@ -187,7 +187,7 @@ async fn a_layout_that_needs_more_disk_space_than_a_member_has_is_refused() {
     })
     .await;
     assert!(error_message(&run_on(&ann.url(), &rebalance[..4])).contains(reason));
-    assert!(layout(&ann).members[1].owns.is_empty());
+    assert_eq!(layout(&ann).members[1].owns, b"");
 }
 
 /// Returns a cluster in which `ann` runs, and the way to start `bob`, who has the only copy of half

@@ -161,7 +161,7 @@ async fn secrets_are_in_no_log_and_no_response_even_at_the_level_trace() {
         log.contains("\"level\":\"DEBUG\""),
         "the log has every level"
     );
-    assert!(!audited(&log).is_empty());
+    assert_ne!(audited(&log), [] as [serde_json::Value; 0]);
     assert!(!log.contains(VALUE), "{log}");
 }
 

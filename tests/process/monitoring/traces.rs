@@ -214,7 +214,7 @@ async fn a_request_without_a_trace_begins_one() {
     let span = collector
         .span("ann", "the span of the request", is_put)
         .await;
-    assert!(span.parent_span_id.is_empty());
+    assert_eq!(span.parent_span_id, b"");
 }
 
 #[tokio::test(flavor = "multi_thread")]

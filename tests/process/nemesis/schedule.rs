@@ -197,9 +197,9 @@ pub(crate) fn may_be_unreachable(
 }
 
 fn change(conditions: &mut Conditions, mut each: impl FnMut(usize, usize, &mut Link)) {
-    for from in 0..NODES {
-        for to in 0..NODES {
-            each(from, to, &mut conditions.links[from][to]);
+    for (from, links) in conditions.links.iter_mut().enumerate() {
+        for (to, link) in links.iter_mut().enumerate() {
+            each(from, to, link);
         }
     }
 }

@@ -464,7 +464,7 @@ fn mistakes(directory: &Path, secret: &str) -> String {
         }
         assert!(!data.exists(), "the node did not open its data directory");
         message.push_str(&error_message);
-        assert!(output.stdout.is_empty());
+        assert_eq!(output.stdout, b"");
     }
     // No flag takes the secret itself.
     let output = run(grapevine().args(["serve", "--cluster-secret", "hunter2"]));

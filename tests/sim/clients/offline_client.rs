@@ -218,7 +218,7 @@ impl World {
             "key": target.display_key(),
         });
         let known = self.offline_clients[client].known.get(&target);
-        let read = known.map(Read::from_entity).unwrap_or_default();
+        let read = known.map_or_default(Read::from_entity);
         if read.version != EntityVersion::default() {
             edit["version"] = read.version.to_text().into();
         }

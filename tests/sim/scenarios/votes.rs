@@ -14,7 +14,7 @@ use crate::world::{World, fault::Fault, settings::Settings};
 const HUB: usize = 0;
 const MAX_SKEW_MS: u64 = 60_000;
 const MINUTE: Duration = Duration::from_secs(60);
-const MAX_OFFLINE: Duration = Duration::from_secs(5 * 60);
+const MAX_OFFLINE: Duration = Duration::from_mins(5);
 
 /// Each letter of `kinds` is a node: a hub, a leaf or an ephemeral node.
 pub(super) fn fleet(kinds: &str, fault: Option<Fault>) -> World {

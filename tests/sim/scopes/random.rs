@@ -190,7 +190,7 @@ fn the_hubs_agree_with_the_model_and_each_shop_with_its_part() {
     for (seed, failure) in &failures {
         eprintln!("SEED={seed} SEEDS=1: {failure}");
     }
-    assert!(failures.is_empty());
+    assert_eq!(failures, []);
 }
 
 #[test]

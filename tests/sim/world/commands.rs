@@ -138,9 +138,7 @@ impl World {
             // As if the last page were complete: claims everything that some node holds.
             let writes = self.history.partitions.get(&op.partition);
             op.claim = Claim::Absorb {
-                vector: writes
-                    .map(|writes| writes.vector.clone())
-                    .unwrap_or_default(),
+                vector: writes.map_or_default(|writes| writes.vector.clone()),
                 frontier: Frontier::default(),
             };
         }

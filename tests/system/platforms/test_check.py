@@ -4,13 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from support.tools import BUILD_TIMEOUT_S, run
+from support.tools import BUILD_TIMEOUT_S, run, rust_target
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
 
 @pytest.mark.parametrize("target", ["aarch64-apple-darwin", "x86_64-pc-windows-msvc"])
 def test_the_program_and_its_tests_pass_cargo_check_without_warnings(cross_environment, target):
+    rust_target(target)
     skip_c = Path(__file__).with_name("skip-c")
     environment = cross_environment | {"TARGET_CC": skip_c, "TARGET_AR": skip_c}
     # Without this, blake3 needs the assembler of Microsoft.

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from support.nodes import DEADLINE_S, ENVIRONMENT, until
-from support.tools import BUILD_TIMEOUT_S, require, run
+from support.tools import BUILD_TIMEOUT_S, require, run, rust_target
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
@@ -28,16 +28,9 @@ BOOL WINAPI ProcessPrng(BYTE *bytes, SIZE_T count) { return RtlGenRandom(bytes, 
 
 
 def build(environment):
-    """Builds the standard library too, because conda-forge has none for MinGW."""
-    environment = environment | {"RUSTC_BOOTSTRAP": "1"}
-    output = Path(environment["CARGO_TARGET_DIR"], TARGET, "debug")
-    output.mkdir(parents=True, exist_ok=True)
-    sysroot = run("rustc", "--print=sysroot", env=environment).stdout.strip()
-    for source in Path(sysroot, "lib/rustlib/src/rust/library/rtstartup").glob("*.rs"):
-        run("rustc", "--target", TARGET, "--emit=obj", "--out-dir", output, source, env=environment)
-    flags = ["--locked", "-Zbuild-std", "--target", TARGET, "--bin=grapevine"]
-    run("cargo", "rustc", *flags, "--", "-L", output, env=environment)
-    return output / "grapevine.exe"
+    rust_target(TARGET)
+    run("cargo", "build", "--locked", "--target", TARGET, "--bin=grapevine", env=environment)
+    return Path(environment["CARGO_TARGET_DIR"], TARGET, "debug", "grapevine.exe")
 
 
 @pytest.fixture(scope="module")

@@ -10,10 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from support.tools import ROOT, TARGET, conda_install, create_venv, require, run, skip
-
-# conda-forge has this compiler for both CPUs. It is also the oldest one that we support.
-RUST = ["rust=1.90.0", "rust-std-aarch64-unknown-linux-gnu=1.90.0"]
+from support.tools import ROOT, TARGET, create_venv, require, run, rust_target, skip
 
 
 @pytest.fixture(scope="session")
@@ -45,9 +42,10 @@ def build(cpu, tools):
     require("npm", "npm")
     require("qemu-aarch64", "qemu-user")
     require("/usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1", "libc6-arm64-cross")
+    rust_target(f"{cpu}-unknown-linux-gnu")
     target = TARGET / "portable"
     environment = {
-        "PATH": f"{tools}:{conda_install('release', *RUST)}:{os.environ['PATH']}",
+        "PATH": f"{tools}:{os.environ['PATH']}",
         "CARGO_TARGET_DIR": str(target),
         "SOURCE_DATE_EPOCH": run("git", "log", "-1", "--format=%ct").stdout.strip(),
     }

@@ -97,6 +97,16 @@ def conda_install(name, *packages):
     return prefix / "bin"
 
 
+def rust_target(target: str) -> None:
+    """Installs the standard library for another platform with CI=true, or calls `skip`."""
+    __tracebackhide__ = True
+    if Path(run("rustc", "--print=target-libdir", "--target", target).stdout.strip()).is_dir():
+        return
+    if not IS_CI:
+        skip(f"a target of Rust is missing: rustup target add {target}")
+    run(require("rustup"), "target", "add", target)
+
+
 def require_module(name):
     """Calls `skip` if a library of requirements-slow.txt is missing."""
     __tracebackhide__ = True

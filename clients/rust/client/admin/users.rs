@@ -7,7 +7,7 @@ use grapevine_api::{BlockBody, PurgeBody, PurgeReport, QuotaBody, RuleReport, Us
 use crate::{client::Client, connection::call::Call, error::Result};
 
 /// A report and a purge can read all data of a node.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const SCAN_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The operations on users. A user is the claim `sub` of a JWT, or the id of a limited token.
 #[derive(Clone, Copy, Debug)]

@@ -39,6 +39,10 @@ pub(crate) fn tls(authorities: Option<&[u8]>, needed: bool) -> Result<ClientConf
         }
         None => {}
     }
+    #[expect(
+        deprecated,
+        reason = "post-quantum key exchange needs aws-lc, a long build in C"
+    )]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| unreadable(&error))?;

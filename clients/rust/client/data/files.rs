@@ -21,7 +21,7 @@ use crate::{
 /// The size of every part except the last.
 const PART_BYTES: u64 = 256 * 1_024;
 /// A node reads all files and records to find the unused files.
-const PRUNE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const PRUNE_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The operations on the files of records. A record is a map.
 #[derive(Clone, Copy, Debug)]

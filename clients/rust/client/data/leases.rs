@@ -33,7 +33,7 @@ const CLOCK_CHECK_PERIOD: Duration = Duration::from_millis(100);
 /// The timeout for the new voters.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout for a search of all keys.
-const UNBIND_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const UNBIND_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The operations on leases.
 #[derive(Clone, Copy, Debug)]

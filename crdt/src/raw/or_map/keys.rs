@@ -70,7 +70,7 @@ pub(super) fn value_keys(path: &Path<'_>, dot: Dot) -> impl Iterator<Item = Fiel
 /// Like [`value_keys`], for the creation of the object at `path`, or of the map. Each replica has
 /// its own keys, so that the causal context of a cell does not grow with the number of writers.
 pub(super) fn creation_keys(path: Option<&Path<'_>>, dot: Dot) -> impl Iterator<Item = FieldKey> {
-    let path = path.map(Path::to_string).unwrap_or_default();
+    let path = path.map_or_default(Path::to_string);
     let origin = Origin::from(dot.replica);
     (0_usize..)
         .map(move |index| FieldKey::Attribute(format!("{PATH_PREFIX}{path}{{{origin}{index}")))

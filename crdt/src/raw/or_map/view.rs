@@ -455,7 +455,7 @@ impl<'a> OrMapView<'a> {
     /// Returns the slots of one field, or of all. None of them is a sum.
     pub(crate) fn single_slots(&self, name: Option<&str>) -> impl Iterator<Item = StoredSlot<'a>> {
         self.slots_of(name).iter().flat_map(|stored| {
-            let fields = stored.summed.map(Chunk::iter).unwrap_or_default();
+            let fields = stored.summed.map_or_default(Chunk::iter);
             let parts = fields.filter_map(|(key, field)| self.unsummed((key, field)));
             parts.chain(stored.summed.is_none().then(|| stored.clone()))
         })

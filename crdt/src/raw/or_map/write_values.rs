@@ -230,8 +230,7 @@ impl<'a> OrMapWrite<'a> {
         self.map
             .entity
             .field(key)
-            .map(|field| field.seen_except(staying))
-            .unwrap_or_default()
+            .map_or_default(|field| field.seen_except(staying))
     }
 }
 

@@ -152,7 +152,7 @@ impl Export {
         let mut left_out = 0;
         let mut records = spool.reader()?;
         while let Some((_, record)) = records.read()? {
-            let text = |name: &String| record.get(name).map(to_text).unwrap_or_default();
+            let text = |name: &String| record.get(name).map_or_default(to_text);
             let id = text(&self.key);
             let is_blank = |name: &String| name == KEY_COLUMN || text(name).is_empty();
             let reason = if id.is_empty() {

@@ -28,7 +28,6 @@ const MAX_REPLACE_ATTEMPTS: usize = 4;
 impl Layouts {
     /// Spreads the partitions over the members, or replaces one member. Returns when this node has
     /// stored the layout.
-    #[must_use]
     pub fn rebalance<'a>(
         &'a self,
         caller: &'a Caller,
@@ -58,7 +57,6 @@ impl Layouts {
 
     /// Makes this node leave its cluster within `wait`. With a layout, it first gives its
     /// partitions to the other members.
-    #[must_use]
     pub fn leave_cluster<'a>(
         &'a self,
         caller: &'a Caller,

@@ -25,7 +25,6 @@ const LARGEST_PARTITIONS: usize = 5;
 
 impl Layouts {
     /// Returns the partitions of each member, as this node last heard of them.
-    #[must_use]
     pub fn cluster_layout<'a>(
         &'a self,
         caller: &'a Caller,
@@ -219,8 +218,7 @@ fn member_partitions(map: &ShardMap, member: LayoutMember) -> MemberPartitions {
     let live = node.filter(|node| node.is_up);
     let user_data = |partitions: fn(&ShardNode) -> PartitionSet| {
         numbers(
-            node.map(partitions)
-                .unwrap_or_default()
+            node.map_or_default(partitions)
                 .intersection(PartitionSet::USER),
         )
     };

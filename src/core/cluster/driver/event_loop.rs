@@ -382,8 +382,7 @@ impl EventLoop {
         let name = self
             .peers
             .info(replica)
-            .map(|info| info.name.clone())
-            .unwrap_or_default();
+            .map_or_default(|info| info.name.clone());
         self.shared.warn(&format!(
             "disconnected the peer {name} ({replica}): {reason}"
         ));

@@ -113,7 +113,7 @@ impl Seal {
             msg: &plain,
             aad: &[VERSION],
         };
-        let sealed = self.0.encrypt(XNonce::from_slice(&nonce), payload);
+        let sealed = self.0.encrypt(&XNonce::from(nonce), payload);
         let sealed = sealed.expect("a sealed datagram is shorter than 256 GiB");
         [&[VERSION], &nonce[..], &sealed].concat()
     }
@@ -138,7 +138,7 @@ pub(crate) fn open<'a>(
     };
     let plain = seals
         .into_iter()
-        .find_map(|seal| seal.0.decrypt(XNonce::from_slice(nonce), payload()).ok())
+        .find_map(|seal| seal.0.decrypt(&XNonce::from(*nonce), payload()).ok())
         .ok_or(SealError::Stranger)?;
     let sealed_datagram = SealedDatagram::decode(&plain).ok_or(SealError::Garbage)?;
     Ok((DatagramId::from_nonce(nonce), sealed_datagram))

@@ -65,11 +65,9 @@ async fn a_removed_node_is_listed_again_once_it_enters_again() {
         .remove(replica)
         .await
         .expect("a second removal changes nothing");
-    assert!(
-        member_list
-            .members()
-            .expect("the member list is readable")
-            .is_empty()
+    assert_eq!(
+        member_list.members().expect("the member list is readable"),
+        []
     );
     member_list
         .enter(&ann)

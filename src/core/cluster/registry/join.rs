@@ -356,7 +356,7 @@ impl Join {
             put_scope(writer, name, scope)?;
         }
         let own = registry.keys.get(&self.key);
-        let mut invitations = own.map(|own| own.invitations.clone()).unwrap_or_default();
+        let mut invitations = own.map_or_default(|own| own.invitations.clone());
         invitations.push(self.id);
         let entry = KeyEntry {
             kind: self.invitation.terms.kind,

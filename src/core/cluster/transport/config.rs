@@ -36,7 +36,7 @@ impl Default for LinkConfig {
         Self {
             keep_alive_period: Duration::from_secs(3),
             silent_after: Duration::from_secs(12),
-            stalled_after: Duration::from_secs(5 * 60),
+            stalled_after: Duration::from_mins(5),
             compression: true,
             max_push_frames: 4_096,
             max_push_bytes: 8 * 1024 * 1024,

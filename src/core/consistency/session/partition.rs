@@ -22,7 +22,6 @@ impl PartitionId {
     }
 
     /// Returns the partitions that hold user data, in order.
-    #[must_use]
     pub fn user_partitions() -> impl DoubleEndedIterator<Item = Self> + ExactSizeIterator {
         Self::all().take(usize::from(USER_PARTITIONS))
     }

@@ -197,9 +197,8 @@ impl OfflineCommand {
                 Ok(())
             })
         })?;
-        writer.deferred_errors = transaction
-            .map(|transaction| transaction.deferred.take())
-            .unwrap_or_default();
+        writer.deferred_errors =
+            transaction.map_or_default(|transaction| transaction.deferred.take());
         if let Some((keyed, &dot)) = keyed.zip(writes(&reply).first()) {
             keyed.finish(dot, None, writer)?;
         }

@@ -19,9 +19,7 @@ impl ClientLimits<'_> {
     /// Returns an empty permit for the client's share of a budget. It limits only users.
     #[must_use]
     pub fn share(&self, kind: LimitKind) -> SharePermit {
-        self.account
-            .map(|account| account.share(kind))
-            .unwrap_or_default()
+        self.account.map_or_default(|account| account.share(kind))
     }
 
     /// Logs and counts that a limit has refused this client.

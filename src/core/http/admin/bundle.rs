@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The longest that an import may take after its file has arrived.
-pub(crate) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAX_IMPORT_TIME: Duration = Duration::from_hours(1);
 /// The maximum size of an imported bundle: 64 GiB.
 pub(crate) const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
 const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/vnd.grapevine.bundle");

@@ -147,8 +147,7 @@ impl ResponseLimit {
         let is_anonymous = caller.is_none();
         let share = caller
             .as_ref()
-            .map(|caller| caller.limits().share(LimitKind::ResponseMemory))
-            .unwrap_or_default();
+            .map_or_default(|caller| caller.limits().share(LimitKind::ResponseMemory));
         // A write may have revoked its own token, and its response has the next one.
         let caller = caller.filter(|_| self.is_read || !is_small(&response));
         let Some(permit) = &self.permit else {

@@ -75,7 +75,6 @@ impl PartitionSet {
     }
 
     /// Returns the partitions in ascending order.
-    #[must_use]
     pub fn iter(self) -> impl DoubleEndedIterator<Item = PartitionId> {
         // Most sets are small, so only words with a partition are searched.
         let words = (0..=u8::MAX)

@@ -36,7 +36,6 @@ impl LocalSearch {
     }
 
     /// Runs `search` as a long read of `caller`.
-    #[must_use]
     pub fn run(self: &Arc<Self>, caller: &Caller, search: MapSearch) -> Fallible<'static, Matches> {
         let this = Arc::clone(self);
         caller.long_read(move || {

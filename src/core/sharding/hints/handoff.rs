@@ -133,7 +133,6 @@ impl Handoff {
     }
 
     /// Lists the hints of this node, the oldest first.
-    #[must_use]
     pub fn list<'a>(
         &'a self,
         caller: &'a Caller,
@@ -201,7 +200,7 @@ fn no_space() -> ServiceError {
 
 fn describe(hint: StoredHint<HintedWrite>) -> Hint {
     let write = hint.write.as_ref();
-    let text = |part: fn(&HintedWrite) -> String| write.map(part).unwrap_or_default();
+    let text = |part: fn(&HintedWrite) -> String| write.map_or_default(part);
     Hint {
         id: hint.id.0.to_string(),
         collection: text(|write| write.target.collection().to_string()),

@@ -55,11 +55,8 @@ impl ItemCounter {
 
     fn count(&mut self, change: ItemChange) {
         let counts = self.counts.entry(change.kind).or_default();
-        let [(old, old_conflicts), (new, new_conflicts)] =
-            [change.before, change.after].map(|item| {
-                item.map(|item| (item.content, item.conflicts))
-                    .unwrap_or_default()
-            });
+        let [(old, old_conflicts), (new, new_conflicts)] = [change.before, change.after]
+            .map(|item| item.map_or_default(|item| (item.content, item.conflicts)));
         counts.conflicts += new_conflicts.difference(&old_conflicts).count() as u64;
         let has_settled_conflict = !old_conflicts.is_subset(&new_conflicts);
         match (old, new) {

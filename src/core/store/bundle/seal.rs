@@ -23,14 +23,8 @@
 
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 
-use chacha20poly1305::{
-    ChaCha20Poly1305,
-    aead::{
-        Payload,
-        generic_array::GenericArray,
-        stream::{DecryptorBE32, EncryptorBE32},
-    },
-};
+use aead_stream::{DecryptorBE32, EncryptorBE32, StreamBE32};
+use chacha20poly1305::{ChaCha20Poly1305, aead::Payload};
 use grapevine_model::PartitionSet;
 use grapevine_secret::{Fingerprint, Key, KeyPair, PublicKey, SecretKeys, envelope};
 use grapevine_util::codec::{self, CodecError};
@@ -41,6 +35,8 @@ use super::{
     ImportStats,
     format::{BundleError, BundleReader, BundleWriter, MAGIC, check_version},
 };
+
+type StreamNonce = aead_stream::Nonce<ChaCha20Poly1305, StreamBE32<ChaCha20Poly1305>>;
 
 pub(super) const SEALED_MAGIC: &[u8; 8] = b"GVSEALED";
 pub(super) const SIGNED_MAGIC: &[u8; 8] = b"GVSIGNED";
@@ -181,7 +177,7 @@ impl Sealer {
             seal,
             signer,
             writer,
-            encryptor: EncryptorBE32::new(key.bytes().into(), &GenericArray::default()),
+            encryptor: EncryptorBE32::new(key.bytes().into(), &StreamNonce::default()),
         })
     }
 
@@ -380,7 +376,7 @@ impl<R: Read + Seek> SealedReader<R> {
     fn restart(&mut self) -> Result<(), BundleError> {
         self.reader.rewind()?;
         Seal::take(&mut self.reader)?;
-        let nonce = GenericArray::default();
+        let nonce = StreamNonce::default();
         self.decryptor = Some(DecryptorBE32::new(self.key.bytes().into(), &nonce));
         self.segment = Cursor::default();
         self.has_ended = false;

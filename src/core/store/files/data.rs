@@ -30,7 +30,7 @@ use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
     Layout, LeafId, LeafScope, LeafScopes, PartitionId, StoreHooks, StoredLayout,
 };
-use redb::{Database, ReadableDatabase, TableHandle, WriteTransaction};
+use redb::{CompactionMode, Database, ReadableDatabase, TableHandle, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
@@ -334,7 +334,7 @@ impl Data {
 
     /// Compacts the file. Nobody may read it at the same time.
     pub(crate) fn compact(&mut self) -> Result<(), StoreError> {
-        self.database.compact()?;
+        self.database.compact(CompactionMode::Balanced)?;
         Ok(())
     }
 

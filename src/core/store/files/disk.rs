@@ -130,8 +130,9 @@ fn probe(path: &Path, longest: u64) -> Result<(), std::io::Error> {
 }
 
 /// Empties a file whose creation was interrupted by a crash. redb writes the magic number last, and
-/// does not open a file without one, although such a file cannot hold data.
-pub(crate) fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
+/// does not open a file without one, although such a file cannot hold data. The caller holds
+/// the lock of the write-ahead log, so no other process is creating this file.
+fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
     let mut file = match OpenOptions::new().read(true).write(true).open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -142,9 +143,8 @@ pub(crate) fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
         return Ok(());
     }
     file.read_exact(&mut head)?;
-    if head[..MAGIC_BYTES] == [0; MAGIC_BYTES] && file.try_lock().is_ok() {
+    if head[..MAGIC_BYTES] == [0; MAGIC_BYTES] {
         file.set_len(0)?;
-        file.unlock()?;
     }
     Ok(())
 }

@@ -81,8 +81,8 @@ impl Wal {
             (None, Some(store_id)) if length <= HEADER_BYTES => {
                 let marker = rand::random();
                 file.set_len(HEADER_BYTES as u64)
-                    .and_then(|()| write_header(&*file, store_id, &marker))
                     .map_err(StoreError::storage)?;
+                write_header(&*file, store_id, &marker).map_err(StoreError::storage)?;
                 length = HEADER_BYTES;
                 (DIRECTORY_FORMAT, store_id, marker)
             }
@@ -301,7 +301,7 @@ impl Wal {
         let mut segment = vec![0; SEGMENT_BYTES];
         for start in (0..self.length()).step_by(SEGMENT_BYTES) {
             self.read(start, &mut segment)?;
-            for (index, head) in segment.chunks_exact(ALIGNMENT).enumerate() {
+            for (index, head) in segment.as_chunks::<ALIGNMENT>().0.iter().enumerate() {
                 if let Some(number) = record_number(head, &self.marker) {
                     record_index.push((number, start + index * ALIGNMENT));
                 }
@@ -387,5 +387,5 @@ fn positions(record_index: &[(u64, usize)], number: u64) -> impl Iterator<Item =
 
 fn write_header(file: &dyn StorageBackend, store_id: Uuid, marker: &Marker) -> std::io::Result<()> {
     file.write(0, &encode_header(DIRECTORY_FORMAT, store_id, marker))?;
-    file.sync_data()
+    Ok(file.sync_data()?)
 }

@@ -117,7 +117,7 @@ pub fn list_families(
         return Ok(());
     };
     let end_of_family = |family: &str| format!("{family}{}", after_separator(separator));
-    let begin = after.map(end_of_family).unwrap_or_default();
+    let begin = after.map_or_default(end_of_family);
     let begin = begin.max(prefix.to_owned());
     require_intact(rows, |id| {
         id.collection() == collection && id.key().starts_with(prefix) && id.key() >= begin.as_str()

@@ -143,7 +143,7 @@ async fn a_compacted_directory_of_the_last_release_has_the_rows_of_a_new_one() -
     let new_rows = rows()?;
 
     downgrade(path)?;
-    assert!(rows()? != new_rows);
+    assert_ne!(rows()?, new_rows);
     // A check must leave the way back to the old program open.
     assert_eq!(findings(path)?, [""; 0]);
     assert_eq!(directory_format(path)?, 17);
@@ -156,7 +156,7 @@ async fn a_compacted_directory_of_the_last_release_has_the_rows_of_a_new_one() -
     drop(store);
 
     compact(path, STORE_HOOKS)?;
-    assert!(rows()? == new_rows);
+    assert_eq!(rows()?, new_rows);
     assert_eq!(findings(path)?, [""; 0]);
     Ok(())
 }

@@ -97,7 +97,7 @@ fn check(image: Image, seed: u64, again: usize) {
         let store = open();
         sound(&store);
         assert_eq!(get(&store.snapshot(), "after").as_deref(), Some(&b"v"[..]));
-        assert!(!rows(&*store.snapshot()).is_empty());
+        assert_ne!(rows(&*store.snapshot()), []);
         store.close().await;
     });
     for image in images {

@@ -106,40 +106,40 @@ impl FailingBackend {
             .truncate(false)
             .open(path)?;
         Ok(Self {
-            file: FileBackend::new(file).map_err(Error::other)?,
+            file: FileBackend::new(file),
             fuse: fuse.clone(),
         })
     }
 }
 
 impl StorageBackend for FailingBackend {
-    fn len(&self) -> Result<u64, Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> Result<(), Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.fuse.check()?;
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> Result<(), Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.fuse.check()?;
         if self.fuse.refuse_sync.load(Ordering::SeqCst) {
-            return Err(Error::other("the sync fails on purpose"));
+            return Err(Error::other("the sync fails on purpose").into());
         }
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.fuse.check()?;
         self.file.write(offset, data)
     }
 
-    fn close(&self) -> Result<(), Error> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 

@@ -388,7 +388,7 @@ fn a_cell_that_changes_while_its_delta_is_read_is_still_sent() {
     pull.cursor = first.next;
     let record = {
         let write = nodes[2].write(&keys[1], Kind::Register(2), 5);
-        assert!(!write.is_empty());
+        assert_ne!(write, []);
         nodes[2].commits[0].clone()
     };
     nodes[0].take_push(record, Timestamp::MAX);

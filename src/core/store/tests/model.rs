@@ -144,7 +144,7 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
                 to,
             } => {
                 let from = from.bytes();
-                let to = to.map(Bound::bytes).unwrap_or_default();
+                let to = to.map_or_default(Bound::bytes);
                 let mut expected = range(&model.rows, table, &from, exclusive, &to);
                 let snapshot = store.snapshot();
                 assert_eq!(range(&*snapshot, table, &from, exclusive, &to), expected);

@@ -9,7 +9,7 @@ use grapevine_util::backoff::Backoff;
 /// The pauses after a repeated failure.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 /// The pauses while the store has no space. Each pull then still brings the new deletions.
-const NO_SPACE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(900));
+const NO_SPACE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_mins(15));
 
 /// The pauses of all partitions.
 #[derive(Debug, Default)]

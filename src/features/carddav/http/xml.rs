@@ -138,15 +138,15 @@ fn read(body: &[u8]) -> Result<Element, Box<dyn Error>> {
                 }
                 open.push(element);
             }
-            Event::Text(text) => add(&mut open, &text.xml10_content()?),
-            Event::CData(text) => add(&mut open, &text.xml10_content()?),
+            Event::Text(text) => add(&mut open, &text.xml10_content()),
+            Event::CData(text) => add(&mut open, &text.xml10_content()),
             Event::GeneralRef(entity) => {
                 if let Some(character) = entity.resolve_char_ref()? {
                     add(&mut open, character.encode_utf8(&mut [0; 4]));
                 } else {
-                    let name = String::from_utf8_lossy(&entity);
+                    let name = &*entity;
                     let unknown = || format!("the entity {name} is unknown");
-                    add(&mut open, resolve_xml_entity(&name).ok_or_else(unknown)?);
+                    add(&mut open, resolve_xml_entity(name).ok_or_else(unknown)?);
                 }
             }
             Event::DocType(_) => return Err("document types are not allowed".into()),
@@ -166,17 +166,16 @@ fn element(space: &ResolveResult<'_>, start: &BytesStart<'_>) -> Result<Element,
     if start.len() > MAX_TAG_BYTES {
         return Err(format!("a tag has more than {MAX_TAG_BYTES} bytes").into());
     }
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let local = text(start.local_name().as_ref());
+    let local = start.local_name().as_ref().to_owned();
     let is_name = |c: char| c.is_alphanumeric() || "-_.".contains(c);
     if !local.chars().all(is_name) || local.starts_with(|c: char| !c.is_alphabetic() && c != '_') {
         return Err(format!("{local:?} is not a name").into());
     }
     let space = match space {
-        ResolveResult::Bound(space) => unescape(&text(space.as_ref()))?.into_owned(),
+        ResolveResult::Bound(space) => unescape(space.as_ref())?.into_owned(),
         ResolveResult::Unbound => String::new(),
         ResolveResult::Unknown(prefix) => {
-            return Err(format!("the prefix {} has no namespace", text(prefix)).into());
+            return Err(format!("the prefix {prefix} has no namespace").into());
         }
     };
     let mut attributes = Vec::new();
@@ -184,7 +183,7 @@ fn element(space: &ResolveResult<'_>, start: &BytesStart<'_>) -> Result<Element,
         let attribute = attribute?;
         let value = attribute.normalized_value(XmlVersion::Implicit1_0);
         let value = value?.into_owned();
-        attributes.push((text(attribute.key.local_name().as_ref()), value));
+        attributes.push((attribute.key.local_name().as_ref().to_owned(), value));
     }
     let space = match space.as_str() {
         "DAV:" => Space::Dav,

@@ -13,7 +13,7 @@ use grapevine_model::{Collection, Role};
 use crate::Contacts;
 
 /// The time for writing all members of a group.
-pub(super) const MAX_RENAME_TIME: Duration = Duration::from_secs(10 * 60);
+pub(super) const MAX_RENAME_TIME: Duration = Duration::from_mins(10);
 
 /// Rename a group of contacts
 ///

@@ -34,7 +34,7 @@ use super::export::accepted_ranges;
 use crate::{Contacts, Import, ImportError, ImportFormat, ImportOptions};
 
 /// The longest that an import may take after its file has arrived.
-pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_hours(1);
 /// The maximum number of cards that a report lists. The limit applies separately to rejected cards,
 /// to those that updated a contact, and to the others.
 const MAX_CARDS_REPORTED: usize = 20_000;

@@ -293,7 +293,7 @@ impl RunningVoter {
         } else {
             Default::default()
         };
-        let former_above = former.map(|former| former.above).unwrap_or_default();
+        let former_above = former.map_or_default(|former| former.above);
         let change = Change::TakeOver {
             voter: migration.voter,
             earlier,

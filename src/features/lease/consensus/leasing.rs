@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// How long the metrics show that two ensembles have met.
-const CONFLICT_VISIBLE_FOR: Duration = Duration::from_secs(60 * 60);
+const CONFLICT_VISIBLE_FOR: Duration = Duration::from_hours(1);
 
 /// The settings and parts of a node that [`Leasing::start`] needs.
 pub struct LeaseOptions {
@@ -298,7 +298,7 @@ impl Leasing {
     pub(super) fn unexpected_reply(&self) -> LeaseError {
         let ensembles = self.0.participant.ensembles();
         LeaseError::NoMajority {
-            voters: ensembles.current().map(Ensemble::names).unwrap_or_default(),
+            voters: ensembles.current().map_or_default(Ensemble::names),
             missing: Vec::new(),
         }
     }

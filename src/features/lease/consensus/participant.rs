@@ -137,7 +137,7 @@ impl Participant {
             state: record.state.clone(),
             voter: voter.map(|voter| voter.seat().id),
             leader: voter.and_then(|voter| voter.leader()).map(|(id, _)| id),
-            awaited: voter.map(|voter| voter.awaited()).unwrap_or_default(),
+            awaited: voter.map_or_default(|voter| voter.awaited()),
             migrations: record.pending_migrations(),
         }
     }

@@ -43,11 +43,12 @@ pub(crate) fn hsetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 fn set_fields(command: &str, arguments: &[Bytes], render: Render) -> PlanResult {
-    let pairs = arguments[2..].chunks_exact(2);
-    if !pairs.remainder().is_empty() {
+    let (pairs, []) = arguments[2..].as_chunks() else {
         return Err(wrong_arguments(command));
-    }
-    let changes = pairs.map(|pair| Ok((name(&pair[0])?, Some(pair[1].to_vec()))));
+    };
+    let changes = pairs
+        .iter()
+        .map(|[field, value]| Ok((name(field)?, Some(value.to_vec()))));
     let changes: Result<Vec<_>, RedisError> = changes.collect();
     let operation = KeyOperation::change_fields(changes?.into_iter())?;
     one(&arguments[1], operation, render)

@@ -209,12 +209,11 @@ pub(crate) fn type_of(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 /// Reads the keys and values of `MSET` or `MSETNX`.
 fn pairs(name: &str, arguments: &[Bytes]) -> Result<Vec<(EntityId, KeyOperation)>, RedisError> {
-    let pairs = arguments[1..].chunks_exact(2);
-    if !pairs.remainder().is_empty() {
+    let (pairs, []) = arguments[1..].as_chunks() else {
         return Err(wrong_arguments(name));
-    }
-    let set = |pair: &[Bytes]| Ok((id(&pair[0])?, KeyOperation::set(&pair[1], None, None)?));
-    pairs.map(set).collect()
+    };
+    let set = |[key, value]: &[Bytes; 2]| Ok((id(key)?, KeyOperation::set(value, None, None)?));
+    pairs.iter().map(set).collect()
 }
 
 pub(crate) fn mset(_: &Client, arguments: &[Bytes]) -> PlanResult {

@@ -177,10 +177,9 @@ impl Client {
             count: DEFAULT_COUNT,
             collections: KEY_COLLECTIONS.to_vec(),
         };
-        let options = arguments[1..].chunks_exact(2);
-        if !options.remainder().is_empty() {
+        let (options, []) = arguments[1..].as_chunks::<2>() else {
             return Err(RedisError::SYNTAX);
-        }
+        };
         for option in options {
             match option[0].to_ascii_lowercase().as_slice() {
                 b"match" => scan.pattern = checked_pattern(&option[1])?.clone(),

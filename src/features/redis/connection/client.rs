@@ -136,8 +136,7 @@ impl Client {
     pub(crate) fn share(&self, kind: LimitKind) -> SharePermit {
         self.caller
             .as_ref()
-            .map(|caller| caller.limits().share(kind))
-            .unwrap_or_default()
+            .map_or_default(|caller| caller.limits().share(kind))
     }
 
     fn admit(&mut self, token: Option<&str>) {

@@ -117,7 +117,7 @@ async fn an_edit_with_an_invented_version_leaves_its_stamp() {
             keys.push(key);
         }
     }
-    for wait in [Duration::ZERO, Duration::from_secs(2 * 3_600)] {
+    for wait in [Duration::ZERO, Duration::from_hours(2)] {
         cluster.advance_clock(wait);
         let mut changed = 0;
         for key in &keys {
@@ -195,7 +195,7 @@ async fn no_requests_of_users_change_or_hide_a_read_only_field() {
         }
         cluster.sync().await;
         if round + 1 == ROUNDS {
-            cluster.advance_clock(Duration::from_secs(2 * 3_600));
+            cluster.advance_clock(Duration::from_hours(2));
         }
         for user in users {
             let page = user.get("/v1/maps?prefix=task&limit=1000").await;

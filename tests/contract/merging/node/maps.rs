@@ -9,7 +9,7 @@ use super::Visible;
 /// Returns the fields, and each leaf of a conflict that is not visible too.
 pub(super) fn visible(entity: &Entity, now_ms: u64) -> Option<Visible> {
     let map = Map::read(entity, now_ms);
-    let fields = map.as_ref().map(Map::to_json).unwrap_or_default();
+    let fields = map.as_ref().map_or_default(Map::to_json);
     assert_eq!(map.as_ref().map_or(0, Map::len), fields.len());
     assert!(has_conflicts(entity) || MapConflicts::new(entity, 0).count() == 0);
     let mut visible = Visible {
@@ -23,10 +23,7 @@ pub(super) fn visible(entity: &Entity, now_ms: u64) -> Option<Visible> {
     for lost in MapConflicts::new(entity, now_ms).iter() {
         let conflict = lost.describe();
         let path = [vec![conflict.field], conflict.members].concat().join("/");
-        let winner = conflict
-            .winner
-            .map(|winner| winner.value)
-            .unwrap_or_default();
+        let winner = conflict.winner.map_or_default(|winner| winner.value);
         visible
             .conflicts
             .extend(hidden_leaves(path, &conflict.lost.value, &winner));

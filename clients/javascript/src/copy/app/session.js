@@ -227,7 +227,6 @@ export class Session {
 
   /** A token from the application ends a sign-out. */
   #onToken() {
-    // After a garbage collection, Node 20 may keep a listener although its signal is aborted.
     if (this.isStopped) return;
     const isFollower = this.#isFollowing;
     this.#awaitsToken &&= isFollower;

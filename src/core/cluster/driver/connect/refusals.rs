@@ -68,7 +68,7 @@ impl Refusals {
             }
         }
         let status = RefusedStatus {
-            name: peer.map(|peer| peer.name.clone()).unwrap_or_default(),
+            name: peer.map_or_default(|peer| peer.name.clone()),
             replica: peer.map(|peer| peer.replica),
             address: address.to_owned(),
             reason,

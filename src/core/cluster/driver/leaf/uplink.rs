@@ -217,6 +217,6 @@ mod tests {
         };
         let outage = Duration::from_secs(30);
         assert!(attempts_within(outage + Duration::from_secs(17)) >= attempts_within(outage) + 2);
-        assert!(attempts_within(Duration::from_secs(24 * 3_600)) < 1_500);
+        assert!(attempts_within(Duration::from_hours(24)) < 1_500);
     }
 }

@@ -164,7 +164,7 @@ fn reply(entity: &Entity, cells: Mutation, now_ms: u64, is_new: bool) -> (Mutati
         fields: if after.is_large() {
             MapFields::Large(after.clone(), now_ms)
         } else {
-            MapFields::Json(map.as_ref().map(Map::to_json).unwrap_or_default())
+            MapFields::Json(map.as_ref().map_or_default(Map::to_json))
         },
         is_new: is_new && map.is_some(),
         expires_ms: map.and_then(|map| map.expires_ms),

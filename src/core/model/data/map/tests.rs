@@ -94,7 +94,7 @@ fn patched(mut json: Value, patch: &Value) -> Value {
     if let Some(value) = members.get("$replace") {
         return value.clone();
     }
-    let mut object = json.as_object_mut().map(std::mem::take).unwrap_or_default();
+    let mut object = json.as_object_mut().map_or_default(std::mem::take);
     for (name, change) in members {
         let old = object.remove(name).unwrap_or_default();
         if !change.is_null() {

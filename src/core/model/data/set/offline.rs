@@ -53,9 +53,7 @@ impl OfflineOperation for Operation {
                     Self::Add(_) => grapevine_crdt::raw::MAX_CONFLICTS,
                     Self::Remove => usize::MAX,
                 });
-            let seen = stored
-                .map(|field| field.seen_except(unobserved))
-                .unwrap_or_default();
+            let seen = stored.map_or_default(|field| field.seen_except(unobserved));
             let (rank, value) = match self {
                 Self::Add(bytes) => {
                     let generation = GenerationId::new(dot, context.time);

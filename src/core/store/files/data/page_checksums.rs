@@ -41,7 +41,7 @@ impl PageChecksums {
             return;
         }
         let mut checksums = lock(&self.checksums);
-        for (number, page) in (page_at(offset)..).zip(data.chunks_exact(PAGE_BYTES)) {
+        for (number, page) in (page_at(offset)..).zip(data.as_chunks::<PAGE_BYTES>().0) {
             if checksums.len() <= number {
                 checksums.resize(number + 1, None);
             }
@@ -91,7 +91,7 @@ impl PageChecksums {
         }
         let mut stored = vec![0; expected.len() * PAGE_BYTES];
         self.file.read_exact_at(&mut stored, offset)?;
-        for (index, page) in stored.chunks_exact(PAGE_BYTES).enumerate() {
+        for (index, page) in stored.as_chunks::<PAGE_BYTES>().0.iter().enumerate() {
             if expected[index].is_some_and(|expected| expected != checksum(page)) {
                 let defect = format!("page {} has changed on the disk", first + index);
                 return Err(StorageError::Corrupted(defect));

@@ -10,7 +10,6 @@
 use std::{
     collections::HashSet,
     fs::File,
-    io::Error,
     ops::Bound,
     path::Path,
     sync::{
@@ -56,7 +55,7 @@ impl WriteBack {
         Ok(Self {
             handle: file.try_clone()?,
             pages: Arc::new(PageChecksums::new(file.try_clone()?)),
-            file: FileBackend::new(file)?,
+            file: FileBackend::new(file),
             prewarm: Prewarm::new(path, reads.totals().0),
             reads,
             unsynced: AtomicUsize::new(0),
@@ -83,29 +82,29 @@ fn lock_bounds(start: Bound<u64>, end: Bound<u64>) -> (Bound<u64>, Bound<u64>) {
 }
 
 impl StorageBackend for WriteBack {
-    fn len(&self) -> Result<u64, Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.prewarm.observe(self.reads.totals().0);
         self.reads.read(&self.handle, offset, out)?;
         self.pages.record(offset, out);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> Result<(), Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.pages.truncate(len);
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> Result<(), Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         *lock(&self.written) = HashSet::new();
         self.unsynced.store(0, Ordering::Relaxed);
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if data.len() == PAGE_BYTES && self.is_repetition(offset, data) {
             return Ok(());
         }
@@ -118,7 +117,7 @@ impl StorageBackend for WriteBack {
         Ok(())
     }
 
-    fn close(&self) -> Result<(), Error> {
+    fn close(&self) -> Result<(), BackendError> {
         self.pages.truncate(0);
         self.file.close()
     }
@@ -145,7 +144,7 @@ mod tests {
         let is_written = |byte| {
             let before = file.unsynced.load(Ordering::Relaxed);
             file.write(0, &[byte; PAGE_BYTES])?;
-            Ok::<_, Error>(file.unsynced.load(Ordering::Relaxed) > before)
+            Ok::<_, std::io::Error>(file.unsynced.load(Ordering::Relaxed) > before)
         };
         assert_eq!(
             [is_written(1)?, is_written(1)?, is_written(2)?],

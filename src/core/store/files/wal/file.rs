@@ -15,7 +15,7 @@ use std::{
 
 use grapevine_platform::LOCK_OFFSET;
 use grapevine_util::mutex::lock;
-use redb::{StorageBackend, backends::FileBackend};
+use redb::{BackendError, StorageBackend, backends::FileBackend};
 
 /// A read or write of at most this size creates no large unit in the cache.
 const SMALL_BYTES: usize = 8 * 1024;
@@ -41,7 +41,7 @@ pub(crate) struct WalFile {
 impl WalFile {
     pub(crate) fn new(file: File) -> Result<Self, Error> {
         Ok(Self {
-            backend: FileBackend::new(file.try_clone()?).map_err(Error::other)?,
+            backend: FileBackend::new(file.try_clone()?),
             file,
             usage: Mutex::new(Usage {
                 // A start reads the whole file.
@@ -65,26 +65,26 @@ impl WalFile {
 }
 
 impl StorageBackend for WalFile {
-    fn len(&self) -> Result<u64, Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.backend.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         lock(&self.usage).may_have_large_folios = true;
         self.backend.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> Result<(), Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.backend.set_len(len)
     }
 
-    fn sync_data(&self) -> Result<(), Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.backend.sync_data()?;
         lock(&self.usage).synced_at = Instant::now();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut usage = lock(&self.usage);
         if data.len() > SMALL_BYTES {
             usage.may_have_large_folios = true;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
-use redb::{Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Database, DatabaseError, StorageBackend};
 
 use super::medium::Medium;
 use crate::files::disk::Disk;
@@ -197,19 +197,19 @@ impl std::fmt::Debug for Backend {
 }
 
 impl StorageBackend for Backend {
-    fn len(&self) -> Result<u64, Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.disk.inner().file(&self.name).len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
-        self.disk.inner().file(&self.name).read(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.disk.inner().file(&self.name).read(offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> Result<(), Error> {
-        self.disk.inner().file(&self.name).set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.disk.inner().file(&self.name).set_len(len)?)
     }
 
-    fn sync_data(&self) -> Result<(), Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut inner = self.disk.inner();
         inner.lose_power();
         if inner.failing_syncs > 0 {
@@ -218,18 +218,18 @@ impl StorageBackend for Backend {
                 let inner = &mut *inner;
                 let file = inner.files.entry(self.name.clone()).or_default();
                 file.fail_to_sync(&mut inner.rng);
-                return Err(Error::other("the sync failed"));
+                return Err(Error::other("the sync failed").into());
             }
         }
         inner.file(&self.name).sync();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut inner = self.disk.inner();
         if inner.rng.random_range(0..WRITES_A_CRASH) == 0 {
             inner.lose_power();
         }
-        inner.file(&self.name).write(offset, data)
+        Ok(inner.file(&self.name).write(offset, data)?)
     }
 }

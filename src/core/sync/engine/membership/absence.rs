@@ -182,8 +182,8 @@ mod tests {
 
     const ANN: ReplicaId = ReplicaId::from_bytes([1; 16]);
     const BOB: ReplicaId = ReplicaId::from_bytes([2; 16]);
-    const LIMIT: Duration = Duration::from_secs(30 * 24 * 3_600);
-    const DAY: Duration = Duration::from_secs(24 * 3_600);
+    const LIMIT: Duration = Duration::from_hours(30 * 24);
+    const DAY: Duration = Duration::from_hours(24);
 
     fn due(absence: &AbsenceTracker) -> Vec<ReplicaId> {
         let silent = absence

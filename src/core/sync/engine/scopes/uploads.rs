@@ -49,11 +49,7 @@ pub(crate) fn admit_page(
         return true;
     };
     let ours = cluster.link(step.view, sender).partition(partition);
-    let frontier = page
-        .frontier
-        .as_mut()
-        .map(std::mem::take)
-        .unwrap_or_default();
+    let frontier = page.frontier.as_mut().map_or_default(std::mem::take);
     let foreign = page.vector.raised_above(&ours.vector);
     let mut missing: VersionVector = foreign.filter(|(writer, _)| !scope.owns(*writer)).collect();
     let is_clean = ours.vector.includes(&frontier.vector)

@@ -262,7 +262,7 @@ impl CardSender {
     /// Returns the card that the program sent last; an empty one if there is no receipt.
     pub(super) fn last_sent(&self, entity: &Entity) -> CardTag {
         let receipt = self.receipt(entity);
-        receipt.map(|(receipt, _)| receipt.sent).unwrap_or_default()
+        receipt.map_or_default(|(receipt, _)| receipt.sent)
     }
 
     /// Adds the receipt for the card `sent` to the `cells` of a write.

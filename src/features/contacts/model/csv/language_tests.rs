@@ -24,7 +24,7 @@ fn people(file: impl AsRef<[u8]>, map: &str) -> String {
                 .content
                 .split('\u{1f}')
                 .filter(|part| !part.is_empty());
-            let label = element.label.map(|label| label + "=").unwrap_or_default();
+            let label = element.label.map_or_default(|label| label + "=");
             values.push(label + &parts.collect::<Vec<_>>().join("/"));
         }
         people.push(values.join(", ") + &"!".repeat(card.rejected.len()));

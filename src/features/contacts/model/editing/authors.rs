@@ -49,7 +49,7 @@ pub fn add_author(entity: &Entity, cells: &mut Vec<FieldCell>, author: &str) {
         rank,
         dot,
         // Without the removals: the other cells say whether the writer knew of them.
-        seen: stored.map(Field::seen).unwrap_or_default(),
+        seen: stored.map_or_default(Field::seen),
         value: Value::Bytes(encode_value(FORMAT, &authors)),
     };
     // A write has one cell for each field, and a restore writes all attributes again.

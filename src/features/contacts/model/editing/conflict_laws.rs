@@ -223,7 +223,7 @@ proptest! {
         let chosen: &Conflict = which.get(&listed);
         for (settlement, expected) in [
             (Settlement::Choose, &chosen.lost.value),
-            (Settlement::Dismiss, &chosen.winner.clone().map(|winner| winner.value).unwrap_or_default()),
+            (Settlement::Dismiss, &chosen.winner.clone().map_or_default(|winner| winner.value)),
         ] {
             let cells = settled(&all, &chosen.id, settlement, stamp(9, 1_000)).expect("the conflict was just listed");
             for node in [&all, &entities[0], &entities[1], &entities[2]] {

@@ -249,7 +249,7 @@ fn a_contact_written_after_garbage_collection_has_no_old_fields_on_any_node() {
     merge(&mut here, &removal);
     let mut there = here.clone();
     let collected = VersionVector::from_iter([(stamp(1, 2).dot.replica, Seq::new(2))]);
-    assert!(!here.collect(&collected).is_empty());
+    assert_ne!(here.collect(&collected), []);
     assert!(here.is_empty());
     let again = WriteStamp {
         collected: Some(&collected),

@@ -158,7 +158,7 @@ pub(crate) fn keep(entity: &Entity, cells: &mut Vec<FieldCell>, values: Vec<Lost
             .is_some_and(|cell| cell.bytes().is_some() && !removed.covers(cell.dot));
         if !has_moved && !value.has_cell(&after) {
             let bytes = Value::Bytes(encode_value(FORMAT, &value));
-            let seen = field.map(Field::seen).unwrap_or_default();
+            let seen = field.map_or_default(Field::seen);
             cells.push(FieldCell::new(key, value.rank, dot, seen, bytes));
         }
     }

@@ -271,7 +271,7 @@ impl ContactTerms {
             let e164 = phone
                 .e164
                 .filter(|number| match_key.as_ref() != Some(number));
-            let read = e164.as_deref().map(PhoneDigits::new).unwrap_or_default();
+            let read = e164.as_deref().map_or_default(PhoneDigits::new);
             let same = read.match_key().or(match_key);
             terms
                 .phones

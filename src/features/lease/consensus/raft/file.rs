@@ -10,7 +10,7 @@
 
 use std::{
     collections::BTreeMap,
-    ops::RangeBounds,
+    ops::{Bound, RangeBounds},
     path::Path,
     sync::{Arc, PoisonError, RwLock},
 };
@@ -149,7 +149,7 @@ impl LeaseFile {
     ) -> Result<Vec<T>, LeaseFileError> {
         let transaction = self.begin_read()?;
         let log = transaction.open_table(LOG).map_err(file_error)?;
-        let rows = log.range::<u64>(range).map_err(file_error)?;
+        let rows = log.range(bounds(&range)).map_err(file_error)?;
         rows.map(|row| {
             let (index, entry) = row.map_err(file_error)?;
             decode(LOG.name(), &index.value().to_be_bytes(), entry.value())
@@ -191,7 +191,7 @@ impl LeaseFile {
         };
         self.commit(|transaction| {
             let mut log = transaction.open_table(LOG)?;
-            log.retain_in::<u64, _>(range, |_, _| false)?;
+            log.retain_in(bounds(&range), |_, _| false)?;
             if let Some((key, row)) = row {
                 transaction.open_table(META)?.insert(key, row.as_slice())?;
             }
@@ -237,6 +237,10 @@ fn encode_meta(key: &str, value: &impl Serialize) -> Result<Vec<u8>, LeaseFileEr
 fn decode<T: DeserializeOwned>(table: &str, key: &[u8], row: &[u8]) -> Result<T, LeaseFileError> {
     let encoded = checked(table, key, row).map_err(file_error)?;
     Ok(codec::decode_versioned(FORMAT, encoded)?)
+}
+
+fn bounds(range: &impl RangeBounds<u64>) -> (Bound<u64>, Bound<u64>) {
+    (range.start_bound().cloned(), range.end_bound().cloned())
 }
 
 #[cfg(test)]

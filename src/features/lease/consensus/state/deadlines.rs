@@ -109,7 +109,7 @@ mod tests {
     fn a_lease_lasts_its_time_from_the_last_renewal_and_then_cannot_be_renewed() {
         let mut deadlines = Deadlines::default();
         deadlines.begin("report", &lease(1), 0);
-        assert!(deadlines.expired(999, 9).is_empty());
+        assert_eq!(deadlines.expired(999, 9), []);
         assert!(deadlines.renew("report", FencingToken::new(1), 500));
         assert!(
             deadlines.renew("report", FencingToken::new(1), 400),
@@ -126,7 +126,7 @@ mod tests {
         assert!(!deadlines.renew("report", FencingToken::new(1), 1_500));
         // The leader that wanted to end it was replaced before the voters agreed.
         deadlines.restart(1_600);
-        assert!(deadlines.expired(2_599, 9).is_empty());
+        assert_eq!(deadlines.expired(2_599, 9), []);
         assert!(deadlines.renew("report", FencingToken::new(1), 2_599));
     }
 }

@@ -54,8 +54,8 @@ impl MapQuery {
     pub(super) fn sort_key(&self, key: &str, map: &Map<'_>) -> SortKey {
         let value = self.order.as_ref().map(|field| map.value_at(field));
         SortKey {
-            term: value.as_ref().map(index_term).unwrap_or_default(),
-            tail: value.as_ref().map(term_tail).unwrap_or_default().to_vec(),
+            term: value.as_ref().map_or_default(index_term),
+            tail: value.as_ref().map_or_default(term_tail).to_vec(),
             key: key.to_owned(),
         }
     }
