@@ -56,7 +56,7 @@ pub use malformed::Malformed;
 pub use observation::Observation;
 pub use offline_write::{FieldOutcome, OfflineWrite};
 pub use or_map::{
-    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMapView, OrMapWrite, Part, Path,
+    Deadline, Entry, Eraser, GenerationId, LazyOrMap, LiveField, OrMapView, OrMapWrite, Part, Path,
     SharedLifetimes,
 };
 pub use pn_counter::{

@@ -54,6 +54,11 @@ impl<W: RegisterWrite> Register<W> {
         iter::once(&self.winner).chain(&self.conflicts)
     }
 
+    pub(crate) fn get_mut(&mut self, dot: Dot) -> Option<&mut W> {
+        let mut writes = iter::once(&mut self.winner).chain(&mut self.conflicts);
+        writes.find(|write| write.dot() == dot)
+    }
+
     pub(crate) fn into_writes(self) -> impl Iterator<Item = W> {
         iter::once(self.winner).chain(self.conflicts)
     }

@@ -231,6 +231,13 @@ impl Field {
         self.0.filter(keep).map(Self)
     }
 
+    /// Replaces the cell that has the dot of `cell`. Both must have the same rank.
+    pub(crate) fn overwrite(&mut self, cell: Cell) {
+        if let Some(stored) = self.0.get_mut(cell.dot) {
+            *stored = cell;
+        }
+    }
+
     /// Merges `cell` by `rule`. Returns true if the field changed.
     pub fn merge(&mut self, rule: MergeRule, cell: Cell) -> bool {
         match rule {

@@ -17,7 +17,8 @@
 //! | attribute `-`, then a dot | what an offline edit cancels that had not arrived |
 //!
 //! An object that replaces another is one value, which this module does not look into. Later edits
-//! inside it have cells of their own: see `masks`. `creation` explains when a map exists.
+//! inside it have cells of their own: see `masks` and `erasure`. `creation` explains when a map
+//! exists.
 //!
 //! Invariants:
 //!
@@ -32,6 +33,7 @@ mod compaction;
 mod corrections;
 mod creation;
 mod entry;
+mod erasure;
 mod further_slots;
 mod invented;
 mod keys;
@@ -55,6 +57,7 @@ mod write_values;
 pub(crate) use crate::primitives::Count;
 pub(crate) use corrections::{Correction, Corrections};
 pub use entry::Entry;
+pub use erasure::Eraser;
 pub(crate) use further_slots::{further_slot_bytes, further_slots_bytes};
 pub(crate) use keys::{content, is_map_creation, is_nested, is_single_value};
 pub use lazy::LazyOrMap;

@@ -91,6 +91,15 @@ impl SharedFields {
 
     /// Merges a cell into its field. Returns true if the field changed.
     pub(crate) fn merge(&mut self, key: FieldKey, cell: Cell) -> bool {
+        self.update(key, cell, true)
+    }
+
+    /// Replaces the stored cell that has the dot of `cell`. They must differ only in their bytes.
+    pub(crate) fn overwrite(&mut self, key: FieldKey, cell: Cell) {
+        self.update(key, cell, false);
+    }
+
+    fn update(&mut self, key: FieldKey, cell: Cell, is_merge: bool) -> bool {
         let Some(shared) = self.0.as_mut().map(Arc::make_mut) else {
             *self = Self::new(vec![(key, Field::new(cell))]);
             return true;
@@ -98,7 +107,9 @@ impl SharedFields {
         if let Some(summary) = shared.summary.take() {
             shared.mask_candidates = summary.outdated_masks;
         }
-        shared.mask_candidates.add_key(&key);
+        if is_merge {
+            shared.mask_candidates.add_key(&key);
+        }
         if let Some(bytes) = shared.further_slots_bytes.get_mut() {
             *bytes += further_slot_bytes(&shared.root, &key);
         }
@@ -119,7 +130,11 @@ impl SharedFields {
             let field = match stored {
                 Some(mut field) => {
                     count(key, &field, Sign::Minus);
-                    changed = field.merge(key.rule(), cell);
+                    if is_merge {
+                        changed = field.merge(key.rule(), cell);
+                    } else {
+                        field.overwrite(cell);
+                    }
                     field
                 }
                 None => Field::new(cell),

@@ -26,7 +26,10 @@ const MAX_COUNTED_BYTES: usize = 24 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct FieldChange {
     pub(crate) before: StoredEntity,
+    /// The fields of the merged cells.
     pub(crate) keys: BTreeSet<FieldKey>,
+    /// The fields in whose values masks have erased members.
+    pub(crate) erased: BTreeSet<FieldKey>,
 }
 
 /// One version of an entity with many fields.
@@ -53,13 +56,17 @@ impl LargeEntity {
         let mut encoded = Vec::new();
         // A removal that hides an entity takes all its fields out of the digest.
         let is_removed = |entity: &Entity| !entity.is_visible() && !entity.removed().is_empty();
-        if let Some(FieldChange { before, keys }) = change
+        if let Some(FieldChange {
+            before,
+            keys,
+            erased,
+        }) = change
             && !is_removed(&before.entity)
             && !is_removed(entity)
         {
             let encode = |entity: &Entity, bytes: &mut Vec<u8>| {
                 let fields = keys
-                    .iter()
+                    .union(erased)
                     .filter_map(|key| Some((key, entity.field(key)?)));
                 entity_row::encode_fields(id, entity, fields, bytes)
             };
@@ -70,7 +77,7 @@ impl LargeEntity {
                 .wrapping_add(encode(entity, &mut encoded)?);
             stored.row_bytes = (before.row_bytes + encoded.len()).saturating_sub(replaced.len());
             let copied: usize = keys
-                .iter()
+                .union(erased)
                 .flat_map(|key| before.entity.copied_with(key))
                 .flat_map(|(_, field)| field.cells())
                 .map(|cell| FIELD_BYTES + cell.value.size())

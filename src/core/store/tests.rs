@@ -6,6 +6,7 @@ mod compression;
 mod copies;
 mod crash;
 mod damage;
+mod erasure;
 mod faults;
 mod fixture;
 mod formats;

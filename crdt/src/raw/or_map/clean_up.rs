@@ -206,6 +206,7 @@ impl OrMapView<'_> {
                     | Content::TaggedValue(_)
                     | Content::EditSlot(_)
                     | Content::Creation(_)
+                    | Content::HidingMask(_)
                     | Content::Mask(_),
                 )
                 | None => false,

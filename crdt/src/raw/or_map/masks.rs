@@ -2,7 +2,7 @@
 //!
 //! - A *mask* cancels a part of a value. For example, `{"a":1,"b":2}` is one cell, and a patch
 //!   removes `a`. To write the rest again would be a new write, which a concurrent removal has not
-//!   observed. So the cell stays, and a mask at `a` names it.
+//!   observed. So the cell stays, and a mask at `a` names it. `erasure` removes the bytes of `a`.
 //! - A *cancellation* cancels writes that had not arrived when their node merged an offline edit.
 //!   The clean-up replaces it by tombstones and masks.
 
@@ -170,7 +170,12 @@ impl Entity {
         let is_masked = self
             .nested_fields(&entry.path())
             .flat_map(|(_, field)| field.cells())
-            .any(|cell| matches!(content(cell), Some(Content::Mask(values)) if values.contains(&entry.id())));
+            .any(|cell| match content(cell) {
+                Some(Content::Mask(values) | Content::HidingMask(values)) => {
+                    values.contains(&entry.id())
+                }
+                _ => false,
+            });
         if !is_masked {
             return cell.value.clone();
         }

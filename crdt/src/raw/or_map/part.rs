@@ -27,6 +27,9 @@ pub(crate) enum Content {
     EditSlot(Box<Slot>),
     /// The creation of the map or of an object.
     Creation(Generation),
+    /// A mask of directory format 19 or earlier. It erases nothing, so stored digests stay valid.
+    /// The clean-up replaces it by a [`Self::Mask`].
+    HidingMask(BTreeSet<ValueId>),
     /// The values in which one path is cancelled.
     Mask(BTreeSet<ValueId>),
 }
@@ -66,9 +69,11 @@ impl Content {
             Self::Slot(slot) | Self::EditSlot(slot) => {
                 slot.runs.is_empty() || slot.runs.iter().any(|run| expires(run.generation))
             }
-            Self::Lifetimes(_) | Self::Cancellation(_) | Self::Corrections(_) | Self::Mask(_) => {
-                true
-            }
+            Self::Lifetimes(_)
+            | Self::Cancellation(_)
+            | Self::Corrections(_)
+            | Self::HidingMask(_)
+            | Self::Mask(_) => true,
         }
     }
 
@@ -77,9 +82,11 @@ impl Content {
         match self {
             Self::Value(..) | Self::TaggedValue(_) | Self::Creation(_) => true,
             Self::Slot(slot) | Self::EditSlot(slot) => !slot.runs.is_empty(),
-            Self::Lifetimes(_) | Self::Cancellation(_) | Self::Corrections(_) | Self::Mask(_) => {
-                false
-            }
+            Self::Lifetimes(_)
+            | Self::Cancellation(_)
+            | Self::Corrections(_)
+            | Self::HidingMask(_)
+            | Self::Mask(_) => false,
         }
     }
 
@@ -106,6 +113,7 @@ impl Part {
             Content::Slot(_)
             | Content::EditSlot(_)
             | Content::Creation(_)
+            | Content::HidingMask(_)
             | Content::Mask(_)
             | Content::Lifetimes(_)
             | Content::Cancellation(_)
@@ -122,6 +130,7 @@ impl Part {
             Content::Lifetimes(_)
             | Content::Corrections(_)
             | Content::Creation(_)
+            | Content::HidingMask(_)
             | Content::Mask(_) => 0,
             Content::Cancellation(cancellation) => {
                 ENTRY_BYTES * (cancellation.fields.len() + cancellation.observation.len())

@@ -157,7 +157,10 @@ impl DataSum {
                             has_field: true,
                         });
                     }
-                } else if !matches!(content(cell), Some(Content::Mask(_))) {
+                } else if !matches!(
+                    content(cell),
+                    Some(Content::Mask(_) | Content::HidingMask(_))
+                ) {
                     let entry = Entry::new(key, cell)
                         .filter(|_| key.attribute().is_some() && !is_map_creation(key))?;
                     sum.add(GenerationSum {

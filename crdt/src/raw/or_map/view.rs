@@ -66,7 +66,7 @@ pub struct OrMapView<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mask {
     pub(super) values: BTreeSet<ValueId>,
-    /// True if a cancellation has added a value that the cells do not name.
+    /// True if a value may not be erased: only a cancellation or a hiding mask names it.
     pub(super) is_dirty: bool,
 }
 
@@ -265,10 +265,11 @@ impl<'a> OrMapView<'a> {
                     Some(_) | None => self.slots.push(StoredSlot::new(key, cell, slot)),
                 }
             }
-            Some(Content::Mask(values)) => {
+            Some(content @ (Content::Mask(values) | Content::HidingMask(values))) => {
                 let (field, members) = split_key(key);
                 let mask = self.masks.entry(Path::new(field, members)).or_default();
                 mask.values.extend(values);
+                mask.is_dirty |= matches!(content, Content::HidingMask(_));
             }
             Some(Content::Lifetimes(lifetimes)) => {
                 self.lifetimes.to_mut().merge(lifetimes);

@@ -24,7 +24,7 @@ const NEVER_DUE_MS: u64 = u64::MAX - 1;
 /// Returns the rules of the index for the collection with this number.
 pub(crate) const fn rules<const COLLECTION: u8>() -> IndexRules {
     IndexRules {
-        version: || vec![4],
+        version: || vec![5],
         rows: |key, entity| {
             let mut rows = BTreeSet::new();
             if entity.may_need_clean_up() {

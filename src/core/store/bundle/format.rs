@@ -6,8 +6,8 @@
 //! [`Section::End`] is the last. The checksum is the BLAKE3 hash of everything before it.
 
 use std::{
-    cmp::Ordering,
     io::{self, ErrorKind, Read, Seek, Write},
+    ops::RangeInclusive,
 };
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
@@ -26,7 +26,10 @@ use crate::StoreError;
 pub(super) const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format.
-pub(crate) const BUNDLE_VERSION: u8 = 11;
+pub(crate) const BUNDLE_VERSION: u8 = 12;
+
+/// The version of 0.5.0 to 0.7.0. Version 12 only adds masks that erase.
+const OLDEST_VERSION: u8 = 11;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
 /// One entity must fit, because it is never split.
@@ -230,11 +233,13 @@ pub(super) fn damaged(why: &str) -> BundleError {
     BundleError::Damaged(why.to_owned())
 }
 
-pub(super) fn check_version(found: u8, supported: u8) -> Result<(), BundleError> {
-    match found.cmp(&supported) {
-        Ordering::Less => Err(BundleError::OlderVersion),
-        Ordering::Equal => Ok(()),
-        Ordering::Greater => Err(BundleError::NewerVersion),
+pub(super) fn check_version(found: u8, supported: RangeInclusive<u8>) -> Result<(), BundleError> {
+    if found < *supported.start() {
+        Err(BundleError::OlderVersion)
+    } else if found > *supported.end() {
+        Err(BundleError::NewerVersion)
+    } else {
+        Ok(())
     }
 }
 
@@ -328,7 +333,7 @@ impl<R: Read> BundleReader<R> {
         if reader.take(MAGIC.len())? != MAGIC {
             return Err(BundleError::NotABundle);
         }
-        check_version(reader.take(1)?[0], BUNDLE_VERSION)?;
+        check_version(reader.take(1)?[0], OLDEST_VERSION..=BUNDLE_VERSION)?;
         let Section::Header(header) = reader.section()? else {
             return Err(damaged("it has no header"));
         };

@@ -110,7 +110,7 @@ impl Seal {
             _ => return Err(BundleError::NotABundle),
         };
         let [version] = reader.array()?;
-        check_version(version, VERSION)?;
+        check_version(version, VERSION..=VERSION)?;
         if is_signed {
             return Ok(Some(Self::Envelope(reader.block(MAX_BLOCK_BYTES)?)));
         }

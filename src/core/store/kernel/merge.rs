@@ -2,9 +2,10 @@
 
 use std::{cmp::Ordering, collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
+use grapevine_crdt::raw::{Cell, Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
 use grapevine_model::{
     EntityCells, EntityId, FieldIndex, PartitionId, PartitionSet, PartitionState,
+    map::erase_members,
 };
 
 use super::{
@@ -105,9 +106,10 @@ impl WriteBatch<'_> {
         let change = affected.is_some().then(|| FieldChange {
             before: stored.clone(),
             keys: cells.clone().map(|cell| cell.field.clone()).collect(),
+            erased: BTreeSet::new(),
         });
         let had_conflicts = self.has_stored_conflicts(id, &stored.entity)?;
-        let old_rows = PreviousRows {
+        let mut old_rows = PreviousRows {
             change,
             ..PreviousRows::with_affected(id, &stored, self, affected, had_conflicts)
         };
@@ -120,7 +122,7 @@ impl WriteBatch<'_> {
 
         if let Some(merged) = merged {
             entity = merged;
-        } else if !self.merge_cells(&mut entity, fence, cells) {
+        } else if !self.merge_cells(&mut entity, fence, cells.clone()) {
             return Ok(false);
         }
 
@@ -147,6 +149,10 @@ impl WriteBatch<'_> {
         }
         if max_deadlines.is_some_and(|max| FieldIndex::deadline_count(&entity) > max) {
             return Err(StoreError::TooManyDeadlines(Box::new(id.clone())));
+        }
+        let erased = entity.erase_masked(cells.map(|cell| &cell.field), erase_members);
+        if let Some(change) = &mut old_rows.change {
+            change.erased = erased;
         }
         self.check_unique_dots(partition, id, &old_rows, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
@@ -216,15 +222,16 @@ impl WriteBatch<'_> {
     ) -> bool {
         let mut changed = false;
         if entity.merge_fence(fence) {
-            let mut outranked = Vec::new();
+            let mut late = Vec::new();
             for cell in cells {
-                if entity.is_outranked(cell) {
-                    outranked.push(cell);
+                // A mask among the other cells can explain why two versions of a value differ.
+                if entity.is_outranked(cell) || other_version(entity, cell).is_some() {
+                    late.push(cell);
                 } else {
-                    changed |= self.merge_cell(entity, cell);
+                    changed |= entity.merge_cell(cell.clone());
                 }
             }
-            for cell in outranked {
+            for cell in late {
                 changed |= self.merge_cell(entity, cell);
             }
         }
@@ -233,18 +240,17 @@ impl WriteBatch<'_> {
 
     /// Merges one cell. Returns true if the entity changed.
     ///
-    /// Two different cells with one dot are a *clash*, which correct writers never cause. The clash
-    /// is counted, and the greater cell wins, so that all nodes still agree.
+    /// Two cells with one dot that differ in more than masked members are a *clash*, which correct
+    /// writers never cause. It is counted, and the greater cell wins, so that all nodes still agree.
     fn merge_cell(&mut self, entity: &mut Entity, incoming: &FieldCell) -> bool {
         let FieldCell { field, cell } = incoming;
-        let clash = entity
-            .cells_of(field)
-            .find(|stored| stored.dot == cell.dot && *stored != cell);
-        let Some(stored) = clash else {
+        let Some(stored) = other_version(entity, incoming) else {
             return entity.merge_cell(incoming.clone());
         };
-        self.clashes += 1;
-        if stored > cell {
+        let [ours, theirs] =
+            [stored, cell].map(|cell| entity.erased_cell(field, cell, erase_members));
+        self.clashes += u64::from(ours != theirs);
+        if ours >= theirs {
             return false;
         }
         let mut candidate = entity.clone();
@@ -314,6 +320,12 @@ impl WriteBatch<'_> {
         })?;
         Ok((count, terms))
     }
+}
+
+/// Returns the stored cell that has the field and the dot of `incoming`, if it differs.
+fn other_version<'e>(entity: &'e Entity, incoming: &FieldCell) -> Option<&'e Cell> {
+    let mut stored = entity.cells_of(&incoming.field);
+    stored.find(|stored| stored.dot == incoming.cell.dot && **stored != incoming.cell)
 }
 
 /// Returns the dots that a merge of `cells` can add to a large entity, or remove from it.

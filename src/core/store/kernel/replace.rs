@@ -157,7 +157,7 @@ impl WriteBatch<'_> {
             }
         }
         let conflicts = match &old.change {
-            Some(FieldChange { before, keys }) => {
+            Some(FieldChange { before, keys, .. }) => {
                 has_conflicts_after(&before.entity, old.has_conflicts, keys, entity)
             }
             None => has_conflicts(entity),

@@ -26,7 +26,8 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use grapevine_crdt::raw::{Cell, Entity, FieldCell, FieldKey, Rank, Seq, Value};
 use grapevine_model::{
     CellRewrite, Deletions, EntityCells, EntityId, EntityRange, IdempotencyRecord, LeafId,
-    LeafScope, Limit, PartitionId, PartitionState, Rejoin, RejoinKind, RewriteKind, register_cell,
+    LeafScope, Limit, PartitionId, PartitionState, Rejoin, RejoinKind, RewriteKind,
+    map::erase_members, register_cell,
 };
 
 use super::{
@@ -229,6 +230,8 @@ impl ScopedReset<'_> {
         if !pending.is_empty() {
             entity.merge_under(stored.fence(), pending);
         }
+        // The hub has applied its masks to its values, but not to ours, and lacks our masks.
+        entity.erase_masked(ours.fields().map(|(key, _)| key), erase_members);
         Ok(entity)
     }
 

@@ -306,7 +306,7 @@ proptest! {
                 keys.extend(cells.iter().map(|cell| cell.field.clone()));
                 entity.merge_under(None, cells);
             }
-            let change = earlier.map(|before| FieldChange { before, keys });
+            let change = earlier.map(|before| FieldChange { erased: BTreeSet::new(), before, keys });
             let large = LargeEntity::new(&id, &entity, 0, change.as_ref())?;
             prop_assert_eq!(large.stored.hash, row_format::entity_hash(&id, &entity)?);
             prop_assert_eq!(large.stored.row_bytes, row_format::plain_length(&large.to_row()));

@@ -1,6 +1,6 @@
 //! Reads a map in the form of the model.
 
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, OrMapView};
 use grapevine_model::map::{Map, MapConflicts, has_conflicts};
 use serde_json::Value;
 
@@ -8,6 +8,7 @@ use super::Visible;
 
 /// Returns the fields, and each leaf of a conflict that is not visible too.
 pub(super) fn visible(entity: &Entity, now_ms: u64) -> Option<Visible> {
+    assert_erased(entity);
     let map = Map::read(entity, now_ms);
     let fields = map.as_ref().map_or_default(Map::to_json);
     assert_eq!(map.as_ref().map_or(0, Map::len), fields.len());
@@ -29,6 +30,29 @@ pub(super) fn visible(entity: &Entity, now_ms: u64) -> Option<Visible> {
             .extend(hidden_leaves(path, &conflict.lost.value, &winner));
     }
     (visible != Visible::default()).then_some(visible)
+}
+
+/// Checks that no stored object has the content of a cancelled member. A cancellation becomes a
+/// mask only at the clean-up.
+fn assert_erased(entity: &Entity) {
+    if entity
+        .cancelled_fields()
+        .is_none_or(|fields| !fields.is_empty())
+    {
+        return;
+    }
+    let map = OrMapView::new(entity);
+    for entry in map
+        .names(0)
+        .into_iter()
+        .flat_map(|name| map.writes(name, 0))
+    {
+        for names in map.masked_members(entry) {
+            let stored: Value = serde_json::from_slice(&entry.bytes[1..]).unwrap_or_default();
+            let member = names.iter().fold(&stored, |json, name| &json[name]);
+            assert!(member.is_null(), "{names:?} is still in {stored}");
+        }
+    }
 }
 
 fn hidden_leaves(path: String, lost: &Value, winner: &Value) -> Vec<(String, String)> {
