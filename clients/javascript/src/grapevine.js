@@ -97,6 +97,9 @@ export class Grapevine {
     this.#discoverAt = nodes.length === 0 ? 0 : Infinity;
     if (nodes.length === 0 && !import.meta.url?.startsWith("http"))
       throw new TypeError("nodes is missing: give the address of a node");
+    // The message omits the address, because it has a password.
+    if (nodes.some((node) => node.includes("@")))
+      throw new TypeError("the address of a node cannot have a user or password: use token");
     if (nodes.length === 0) nodes.push(import.meta.url.replace(MODULE_PATH, ""));
     this.#nodes = [...new Set(nodes.map(nodeUrl))].slice(0, MAX_NODES);
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;

@@ -199,8 +199,8 @@ settings! {
     contact_history_age_s: u64 = 2_592_000, "S", number(1..=3_153_600_000_u64, "seconds");
 
     ["Storage"]
-    /// How long deletions are remembered, positions of clients are valid, and offline edits are
-    /// accepted
+    /// How long deletions are remembered, positions of clients are valid, and an offline edit can
+    /// be repeated safely
     remember_deletions_s: u64 = 2_592_000, "S", number(1..=31_536_000, "seconds");
     /// Size above which deletions are remembered for a shorter time: at ten times this size, for a
     /// tenth of `remember_deletions_s`. Each prefix with a quota may have half as much for itself

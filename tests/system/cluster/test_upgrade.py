@@ -9,14 +9,16 @@ the last release.
 import http.client
 import itertools
 import os
+import secrets
 import time
 
 import pytest
 
 from support.load import load
+from support.namespaces import private_network
 from support.nodes import BOOK, ENVIRONMENT, Cluster, new_secret, sync_report
 from support.releases import old_program
-from support.sandbox import until
+from support.sandbox import shell, until
 from support.tools import BUILD_TIMEOUT_S, ROOT, require, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
@@ -26,6 +28,9 @@ LAST_RELEASE = "v0.7.0"
 NAMES = ["ann", "bob", "eve"]
 # Leases need a new leader when theirs stops.
 RETRY_FOR_S = 20
+CARD_BYTES = 200_000
+# The clean-up waits for `max_clock_skew_ms`, and then needs two rounds.
+CLEAN_UP_S = 300
 
 
 @pytest.fixture(params=[None, 2], ids=["replicated", "sharded"])
@@ -170,11 +175,49 @@ def test_nodes_of_two_releases_refuse_each_other_stay_writable_and_merge(program
         assert node.call("GET", "/v1/counters/once").json()["value"] == len(nodes) - 1
 
 
-def test_two_hubs_a_shop_and_browsers_are_upgraded_one_by_one(program):
+@pytest.mark.parametrize("old_cluster", [None], ids=["replicated"], indirect=True)
+def test_a_member_that_was_removed_before_the_upgrade_is_erased(program, old_cluster, tmp_path):
+    first = old_cluster.nodes[0]
+    # No compression hides so much random text.
+    card = secrets.token_hex(CARD_BYTES)
+    first.call("PUT", "/v1/maps/order", {"payment": {"card": card, "sum": 5}})
+    first.call("PATCH", "/v1/maps/order", {"payment": {"card": None}})
+    old_cluster.converge()
+
+    def has_card(node):
+        backup = tmp_path / f"{secrets.token_hex()}.backup"
+        node.run("backup", "-o", backup)
+        return backup.stat().st_size > CARD_BYTES
+
+    assert all(map(has_card, old_cluster.nodes))
+    for node in old_cluster.nodes:
+        node.stop()
+        old_cluster.start_node(node, program)
+    until("the clean-up", lambda: not any(map(has_card, old_cluster.nodes)), CLEAN_UP_S)
+    old_cluster.converge()
+    for node in old_cluster.nodes:
+        assert node.call("GET", "/v1/maps/order").json() == {"payment": {"sum": 5}}
+
+
+@pytest.fixture(scope="module")
+def run_browser_test(program):
+    """A function that runs a test file of the web page, with the old and the new program."""
     old = old_program(os.environ.get("UPGRADE_FROM", LAST_RELEASE))
     env = ENVIRONMENT | {"GRAPEVINE": str(program), "OLD_GRAPEVINE": str(old)}
     env["CHROMIUM"] = str(require("chromium-headless-shell", "chromium-headless-shell"))
     web = ROOT / "src/features/web"
     for folder in [web, ROOT / "examples/checklist"]:
         run(require("npm", "npm"), "ci", "--silent", "--ignore-scripts", cwd=folder)
-    run("node", "--test", "tests/upgrade.test.js", cwd=web, env=env)
+    return lambda file: run("node", "--test", file, cwd=web, env=env)
+
+
+def test_two_hubs_a_shop_and_browsers_are_upgraded_one_by_one(run_browser_test):
+    run_browser_test("tests/upgrade.test.js")
+
+
+@pytest.mark.needs_root
+def test_plain_clients_and_a_browser_follow_the_changelog_to_tls(run_browser_test):
+    require("ip", "iproute2")
+    with private_network():
+        shell("ip address add 10.8.0.1/32 dev lo")
+        run_browser_test("tests/upgrade_to_tls.test.js")

@@ -21,6 +21,22 @@ def fails(kind, may_have_happened=False):
     )
 
 
+def test_a_token_goes_to_another_machine_only_over_tls_or_by_an_option():
+    for node in ["hub.example:7801", "http://10.8.0.1", "http://localhost.example"]:
+        with pytest.raises(ValueError, match="allow_plaintext"):
+            Client("localhost:7801", node, token="secret")
+        Client(node, token="secret", allow_plaintext=True).close()
+        Client(node).close()
+    Client("https://hub.example", "127.0.0.1:7801", "[::1]:7801", token="secret").close()
+
+
+def test_no_error_shows_the_password_in_an_address():
+    for password in ["hunter2", "hunter/2", "77/hunter"]:
+        with pytest.raises(ValueError, match="use token") as refusal:
+            Client(f"https://ann:{password}@hub.example")
+        assert "hunter" not in str(refusal.value)
+
+
 def test_the_examples_of_the_readme_run(nodes, capsys):
     readme = (ROOT / "clients/python/README.md").read_text()
     for code in re.findall(r"```python\n(.*?)```", readme, re.S):

@@ -21,9 +21,9 @@ def shell(script, **options):
     return done.stdout
 
 
-def until(what, check):
+def until(what, check, seconds=DEADLINE_S):
     """Calls `check` until its result is true."""
-    deadline = time.monotonic() + DEADLINE_S
+    deadline = time.monotonic() + seconds
     while not check():
         assert time.monotonic() < deadline, f"timed out while waiting for {what}"
         time.sleep(0.1)

@@ -62,6 +62,9 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
     ) -> None:
         if not nodes:
             raise ValueError('name at least one node, such as AsyncClient("localhost:7801")')
+        # The message omits the address, because it has a password.
+        if any("@" in node for node in nodes):
+            raise ValueError("the address of a node cannot have a user or password: use token")
         urls = [(node if "://" in node else f"http://{node}").rstrip("/") for node in nodes]
         if token and not allow_plaintext and not all(map(_is_private, urls)):
             raise ValueError(
