@@ -5,6 +5,7 @@ pub(crate) mod disk;
 pub(crate) mod flusher;
 pub(crate) mod memtable;
 pub(crate) mod opener;
+mod overlay;
 pub(crate) mod rebuild;
 pub mod small_file;
 pub(crate) mod space;

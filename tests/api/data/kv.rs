@@ -125,7 +125,7 @@ async fn invalid_content_types_are_refused() {
     for content_type in ["x".repeat(256), "text/\u{e9}".to_owned()] {
         let put = server
             .request("PUT", "/v1/kv/a")
-            .header("content-type", content_type);
+            .header("content-type", content_type.into_bytes());
         expect_problem(send(put.body("1")).await, 422, Some("Content-Type")).await;
     }
 }

@@ -72,6 +72,8 @@ pub(crate) struct Data {
     hooks: &'static StoreHooks,
     folders: Arc<FolderFilter>,
     pub(super) pages: Weak<PageChecksums>,
+    /// If this is set, changes would stay in memory.
+    pub(super) is_read_only: bool,
 }
 
 impl Data {
@@ -89,6 +91,7 @@ impl Data {
             hooks,
             folders: Arc::new(FolderFilter::new(false)),
             pages: Weak::new(),
+            is_read_only: false,
         };
         let transaction = data.begin()?;
         let tables = Table::ALL.map(definition);

@@ -12,6 +12,7 @@ use redb::{Database, DatabaseError, StorageBackend};
 
 use super::{
     data::{disk_reads::DiskReads, page_checksums::PageChecksums, write_back::WriteBack},
+    overlay::Overlay,
     space::{self, Backlog, Space, SpaceLevel},
     wal::file::WalFile,
 };
@@ -19,14 +20,42 @@ use super::{
 pub(crate) const WAL: &str = "wal.log";
 pub(crate) const DATA: &str = "data.redb";
 
+/// The way to open `data.redb`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DataOptions {
+    pub(crate) cache_bytes: usize,
+    /// If this is set, no write reaches the disk.
+    pub(crate) is_read_only: bool,
+}
+
+impl DataOptions {
+    pub(crate) const fn writable(cache_bytes: usize) -> Self {
+        Self {
+            cache_bytes,
+            is_read_only: false,
+        }
+    }
+
+    /// Opens the database in `file`, or creates it.
+    pub(crate) fn open(self, file: impl StorageBackend) -> Result<Database, DatabaseError> {
+        let mut builder = Database::builder();
+        builder.set_cache_size(self.cache_bytes);
+        if self.is_read_only {
+            builder.create_with_backend(Overlay::new(file).map_err(std::io::Error::from)?)
+        } else {
+            builder.create_with_backend(file)
+        }
+    }
+}
+
 /// Opens the files of a store.
 pub(crate) trait Disk: Send + Sync + 'static {
     /// Opens or creates the write-ahead log at `path`. Returns [`ErrorKind::WouldBlock`] if it is
     /// open already.
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error>;
 
-    /// Opens or creates `data.redb` at `path`, with a cache of `cache_bytes`.
-    fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError>;
+    /// Opens or creates `data.redb` at `path`.
+    fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError>;
 
     /// Returns the measurements of the reads of `data.redb`.
     fn reads(&self) -> Arc<DiskReads> {
@@ -75,13 +104,11 @@ impl Disk for FileSystem {
         Ok(Box::new(file))
     }
 
-    fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError> {
+    fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError> {
         discard_unfinished(path)?;
         let file = WriteBack::new(path, open_file(path)?, self.reads())?;
         *lock(&self.pages) = Arc::downgrade(&file.pages);
-        Database::builder()
-            .set_cache_size(cache_bytes)
-            .create_with_backend(file)
+        options.open(file)
     }
 
     fn reads(&self) -> Arc<DiskReads> {

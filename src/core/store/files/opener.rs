@@ -12,7 +12,7 @@ use uuid::Uuid;
 pub(crate) use super::disk::{DATA, WAL};
 use super::{
     data::{Data, Mark, view::DataView},
-    disk::Disk,
+    disk::{DataOptions, Disk},
     memtable::Memtable,
     rebuild::{Losses, Rebuild},
     space::{Backlog, Space, SpaceLevel},
@@ -141,7 +141,7 @@ impl Opener {
     /// Reopens the write-ahead log, and `data.redb` too if `data` is `None`. On an error it returns
     /// `data`, so that reads can go on.
     pub(crate) fn reopen(&self, data: Option<Data>) -> Result<Files, (StoreError, Option<Data>)> {
-        let Some(data) = data else {
+        let Some(data) = data.filter(|data| !data.is_read_only) else {
             let opened = self
                 .open()
                 .and_then(|files| files.data.settle().map(|()| files));
@@ -154,9 +154,18 @@ impl Opener {
         }
     }
 
-    /// Opens only `data.redb`, so that reads can go on.
+    /// Opens only `data.redb`, so that reads can go on, also if the disk takes no writes.
     pub(crate) fn open_for_reads(&self, store_id: Uuid) -> Result<Data, StoreError> {
-        let data = self.use_data(self.open_database()?, Uuid::nil())?;
+        let writable = self.open_database();
+        let is_read_only = writable.is_err();
+        let database = writable.or_else(|_| {
+            self.open_database_with(DataOptions {
+                cache_bytes: self.options.cache_bytes,
+                is_read_only,
+            })
+        })?;
+        let mut data = self.use_data(database, Uuid::nil())?;
+        data.is_read_only = is_read_only;
         check_same_store(store_id, &data)?;
         Ok(data)
     }
@@ -284,8 +293,12 @@ impl Opener {
 
     /// Opens `data.redb` as it is.
     pub(crate) fn open_database(&self) -> Result<Database, StoreError> {
+        self.open_database_with(DataOptions::writable(self.options.cache_bytes))
+    }
+
+    fn open_database_with(&self, options: DataOptions) -> Result<Database, StoreError> {
         let path = self.options.directory.join(DATA);
-        let database = catch_corruption(|| self.disk.open_data(&path, self.options.cache_bytes));
+        let database = catch_corruption(|| self.disk.open_data(&path, options));
         database.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => self.in_use(),
             DatabaseError::Storage(StorageError::Io(error)) if is_access_error(error.kind()) => {

@@ -20,7 +20,10 @@ use super::{
     commit::hold_writer,
     fixture::{SetClock, TestResult, check_state, get, kv, options, put, register, rows, until},
 };
-use crate::{Store, StoreError, StoreOptions, WriteError, WriteMode, files::disk::Disk};
+use crate::{
+    Store, StoreError, StoreOptions, WriteError, WriteMode,
+    files::disk::{DataOptions, Disk},
+};
 
 /// Decides when one of the two files fails.
 #[derive(Debug)]
@@ -76,10 +79,8 @@ impl Disk for Fuses {
         Ok(Box::new(FailingBackend::open(path, &self.wal)?))
     }
 
-    fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError> {
-        Database::builder()
-            .set_cache_size(cache_bytes)
-            .create_with_backend(FailingBackend::open(path, &self.data)?)
+    fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError> {
+        options.open(FailingBackend::open(path, &self.data)?)
     }
 
     fn check_space(&self, _directory: &Path, _longest: u64) -> Result<(), Error> {

@@ -19,7 +19,7 @@ use crate::{
             Data, Mark,
             state_table::{IDENTITY, RENEWED_ID},
         },
-        disk::{DATA, Disk, FileSystem},
+        disk::{DATA, DataOptions, Disk, FileSystem},
         memtable::Memtable,
     },
     integrity::catch_corruption,
@@ -91,7 +91,10 @@ impl Rebuild {
 
     fn copy(&self, database: &Database, losses: Losses) -> Result<PartitionSet, StoreError> {
         let source = Source::open(database)?;
-        let file = FileSystem::default().open_data(&self.new_file(), self.options.cache_bytes);
+        let file = FileSystem::default().open_data(
+            &self.new_file(),
+            DataOptions::writable(self.options.cache_bytes),
+        );
         let mut target = Target::new(
             file.map_err(StoreError::storage)?,
             &source,

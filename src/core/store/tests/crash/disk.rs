@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use redb::{BackendError, Database, DatabaseError, StorageBackend};
 
 use super::medium::Medium;
-use crate::files::disk::Disk;
+use crate::files::disk::{DataOptions, Disk};
 
 /// One of this many writes is a moment of power failure, in addition to every sync.
 const WRITES_A_CRASH: u32 = 24;
@@ -164,7 +164,7 @@ impl Disk for CrashDisk {
         Ok(Box::new(self.file(path)?))
     }
 
-    fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError> {
+    fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError> {
         let backend = self.file(path)?;
         let mut inner = self.inner();
         let file = inner.file(&backend.name);
@@ -174,9 +174,7 @@ impl Disk for CrashDisk {
             *file = Medium::default();
         }
         drop(inner);
-        Database::builder()
-            .set_cache_size(cache_bytes)
-            .create_with_backend(backend)
+        options.open(backend)
     }
 
     fn check_space(&self, _directory: &Path, _longest: u64) -> Result<(), Error> {
