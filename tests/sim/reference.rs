@@ -3,6 +3,6 @@
 mod conflicts;
 pub(crate) mod counts;
 pub(crate) mod history;
-mod oracle;
+pub(crate) mod oracle;
 pub(crate) mod partition_contents;
 pub(crate) mod writer_context;

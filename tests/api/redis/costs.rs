@@ -50,13 +50,13 @@ async fn a_limited_token_adds_at_most_ten_thousand_members_at_once() {
 async fn a_limited_token_cannot_repeat_a_costly_read_in_one_command() {
     let world = world().await;
     let admin = world.first().await;
-    // Each read of the field decodes the removed member.
-    for (method, member, status) in [
-        ("PUT", json!(vec![0; 20_000]), 201),
-        ("PATCH", Value::Null, 200),
-    ] {
+    // Each read of the field applies the masks of the removed members.
+    for (method, member, status) in [("PUT", json!(0), 201), ("PATCH", Value::Null, 200)] {
         let request = world.request(0, &admin, method, "/v1/maps/own:a");
-        let fields = json!({"f": {"a": 1, "b": member}});
+        let mut fields = json!({"f": {"a": 1}});
+        for name in 0..2_000 {
+            fields["f"][name.to_string()] = member.clone();
+        }
         let map = expect(send(request.json(&fields)).await, status).await;
         assert_eq!(map["f"]["a"], 1);
     }

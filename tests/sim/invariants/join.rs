@@ -6,7 +6,10 @@ use grapevine_model::{Claim, EntityId, Op, Transition};
 use grapevine_store::{WalEntry, read_entity};
 
 use super::Observation;
-use crate::world::{World, writer::PriorState};
+use crate::{
+    reference::oracle::erased,
+    world::{World, writer::PriorState},
+};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     let Observation::Published {
@@ -52,6 +55,7 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, commit: &WalEntr
             });
             if !cells.is_empty() {
                 entity.merge_under(copy.fence.as_ref(), cells);
+                entity = erased(entity);
             }
         }
         match &op.claim {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, PnCounterView, Seq, Timestamp, Value};
-use grapevine_model::{Collection, EntityId, PartitionId};
+use grapevine_model::{Collection, EntityId, PartitionId, map::erase_members};
 
 use crate::{
     clients::records,
@@ -20,6 +20,13 @@ use crate::{
     world::World,
 };
 
+/// Returns `entity` without the members that its masks cancel, as a store has it.
+pub(crate) fn erased(mut entity: Entity) -> Entity {
+    let keys: Vec<_> = entity.fields().map(|(key, _)| key.clone()).collect();
+    entity.erase_masked(keys.iter(), erase_members);
+    entity
+}
+
 /// Merges the writes for which `retain` is true.
 fn fold(writes: &Writes, retain: impl Fn(Dot) -> bool) -> BTreeMap<EntityId, Entity> {
     let entities = writes.entities.iter().map(|(id, of)| {
@@ -30,7 +37,7 @@ fn fold(writes: &Writes, retain: impl Fn(Dot) -> bool) -> BTreeMap<EntityId, Ent
             let cells = cells.filter(|cell| !writes.unsent_garbage.contains(cell));
             entity.merge_under(writes.fences[dot].as_ref(), cells.cloned());
         }
-        (id.clone(), entity)
+        (id.clone(), erased(entity))
     });
     entities.collect()
 }

@@ -123,7 +123,10 @@ impl OrMapView<'_> {
         let after = OrMapView::new(&after);
         let mut write = after.write(dot, time, before_ms);
         for path in after.outdated_masks() {
-            write.write_mask(path, &[]);
+            // Until a mask is stable, a value that it names may still be on its way.
+            if after.masks[path].is_dirty || is_stable(&mask_key(path)) {
+                write.write_mask(path, &[]);
+            }
         }
         let cancellations =
             after.cancelled.is_empty() && after.slots.iter().all(|slot| !slot.is_dirty);

@@ -87,6 +87,12 @@ fn replicas_erase_a_masked_member_and_keep_equal_digests() -> TestResult {
         let change = second.patch(2, json!({"payment": {"pin": "new"}}));
         assert!(!first.stores(CARD) && !second.stores("7351"));
 
+        // A hub takes only the own writes of a leaf, so a value can come without its mask.
+        let mut value = first.entity();
+        value.retain(|key, _| !key.is_mask());
+        let map = Map::read(&value, 1).ok_or("the map is absent")?.to_json();
+        assert_eq!(map["payment"]["card"], json!({"bank": "B"}));
+
         // Both versions of the value have the same dot, and lack another member.
         let [of_first, of_second] = [&first, &second].map(Node::entity);
         first.repair(&of_second);

@@ -1,16 +1,15 @@
 //! Erases members from the text of a stored object, without building its tree.
 
-use std::{collections::BTreeMap, fmt};
+use std::{borrow::Cow, collections::BTreeMap, fmt};
 
-use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::value::{JSON_FORMAT, MAX_DEPTH};
 
 /// The [`Eraser`](grapevine_crdt::raw::Eraser) for the values of maps.
 ///
-/// An erased member becomes `null`. Its name stays, because a conflict shows which members its
-/// value had.
+/// It leaves no placeholder, because a hub can get a leaf's value before the mask of another hub.
 #[must_use]
 pub fn erase_members(encoded: &[u8], members: &[Vec<&str>]) -> Option<Vec<u8>> {
     let [JSON_FORMAT, json @ ..] = encoded else {
@@ -18,69 +17,52 @@ pub fn erase_members(encoded: &[u8], members: &[Vec<&str>]) -> Option<Vec<u8>> {
     };
     // Only a faulty peer sends a deeper path. It must not overflow the stack.
     let members = members.iter().filter(|names| names.len() <= MAX_DEPTH);
-    let mut found = Vec::new();
-    find(
-        str::from_utf8(json).ok()?,
-        members.map(Vec::as_slice),
-        &mut found,
-    );
-    found.retain(|text| *text != "null");
-    if found.is_empty() {
-        return None;
-    }
-    let mut erased = Vec::with_capacity(encoded.len());
-    let mut copied = 0;
-    for text in found {
-        let range = encoded.subslice_range(text.as_bytes())?;
-        erased.extend_from_slice(&encoded[copied..range.start]);
-        erased.extend_from_slice(b"null");
-        copied = range.end;
-    }
-    erased.extend_from_slice(&encoded[copied..]);
-    Some(erased)
+    let rest = without(str::from_utf8(json).ok()?, members.map(Vec::as_slice))?;
+    Some([&[JSON_FORMAT], rest.as_bytes()].concat())
 }
 
-/// Adds the texts of the `members` of `json` to `found`, in their order in `json`.
-fn find<'j, 'n>(
-    json: &'j str,
-    members: impl Iterator<Item = &'n [&'n str]>,
-    found: &mut Vec<&'j str>,
-) {
+/// Returns the object `json` without `members`; `None` if it has none of them.
+fn without<'n>(json: &str, members: impl Iterator<Item = &'n [&'n str]>) -> Option<String> {
     let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (name, rest) in members.filter_map(<[_]>::split_first) {
         by_name.entry(*name).or_default().push(rest);
     }
-    let selected = serde_json::Deserializer::from_str(json).deserialize_map(Selector(&by_name));
-    // A value that is no object has no members.
-    for (inner, text) in selected.unwrap_or_default() {
-        if inner.iter().any(|names| names.is_empty()) {
-            found.push(text);
-        } else {
-            find(text, inner.iter().copied(), found);
+    let mut parser = serde_json::Deserializer::from_str(json);
+    let mut rest = String::with_capacity(json.len());
+    let mut has_changed = false;
+    rest.push('{');
+    for (key, value) in parser.deserialize_map(Members).ok()? {
+        let name: String = serde_json::from_str(key.get()).ok()?;
+        let mut value = Cow::Borrowed(value.get());
+        if let Some(inner) = by_name.get(name.as_str()) {
+            if inner.iter().any(|names| names.is_empty()) {
+                has_changed = true;
+                continue;
+            }
+            if let Some(smaller) = without(&value, inner.iter().copied()) {
+                has_changed = true;
+                value = smaller.into();
+            }
         }
+        let comma = if rest.len() > 1 { "," } else { "" };
+        rest.extend([comma, key.get(), ":", &value]);
     }
+    rest.push('}');
+    has_changed.then_some(rest)
 }
 
-/// Reads the text of each member that has an entry, and returns it with that entry.
-struct Selector<'s, T>(&'s BTreeMap<&'s str, T>);
+/// Reads the texts of the names and the values of an object, in their order.
+struct Members;
 
-impl<'de, 's, T> Visitor<'de> for Selector<'s, T> {
-    type Value = Vec<(&'s T, &'de str)>;
+impl<'de> Visitor<'de> for Members {
+    type Value = Vec<(&'de RawValue, &'de RawValue)>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Self::Value, A::Error> {
-        let mut selected = Vec::new();
-        while let Some(name) = object.next_key::<String>()? {
-            if let Some(entry) = self.0.get(name.as_str()) {
-                selected.push((entry, object.next_value::<&RawValue>()?.get()));
-            } else {
-                object.next_value::<IgnoredAny>()?;
-            }
-        }
-        Ok(selected)
+        std::iter::from_fn(|| object.next_entry().transpose()).collect()
     }
 }
 
@@ -93,7 +75,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::data::map::FieldValue;
+    use crate::data::map::{FieldValue, tree::remove_member};
 
     const NAME: &str = "[a\"é]";
 
@@ -106,16 +88,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn members_become_null_in_any_order_and_grouping(
+        fn members_go_in_any_order_and_grouping(
             json in any_json(),
             paths in vec(vec(NAME, 0..4), 0..5),
         ) {
             let paths: Vec<Vec<_>> =
                 paths.iter().map(|names| names.iter().map(String::as_str).collect()).collect();
             let mut expected = json.clone();
-            for names in paths.iter().filter(|names| !names.is_empty()) {
-                let member = names.iter().try_fold(&mut expected, |json, name| json.get_mut(name));
-                member.map(Value::take);
+            for names in &paths {
+                remove_member(&mut expected, names);
             }
             let [stored, expected] = [json, expected].map(|json| FieldValue::Json(json).encode());
             let at_once = erase_members(&stored, &paths);

@@ -27,7 +27,7 @@ pub(super) struct Tree<'a> {
 struct StoredValue<'a> {
     entry: Entry<'a>,
     json: Value,
-    /// The value with those members, if it has any.
+    /// The value with the names of those members, if it has any.
     original: Option<Value>,
     /// Bytes are no object, although their JSON can be one.
     is_object: bool,
@@ -256,7 +256,11 @@ impl<'a> StoredValue<'a> {
         let mut json = value.into_json();
         let mut original = None;
         for names in map.masked_members(&entry).filter(|_| is_object) {
-            original.get_or_insert_with(|| json.clone());
+            // The store has usually erased the member, so only the mask still has its name.
+            let original = original.get_or_insert_with(|| json.clone());
+            if let Some((object, name)) = parent(original, &names) {
+                object.insert(name.to_owned(), Value::Null);
+            }
             remove_member(&mut json, &names);
         }
         Some(Self {
@@ -288,12 +292,21 @@ pub(super) fn field_value(map: &OrMapView<'_>, name: &str, now_ms: u64) -> Optio
     }))
 }
 
-fn remove_member(json: &mut Value, names: &[&str]) -> Option<Value> {
+pub(super) fn remove_member(json: &mut Value, names: &[&str]) -> Option<Value> {
+    let (object, name) = parent(json, names)?;
+    object.remove(name)
+}
+
+/// Returns the object in `json` that the last of `names` belongs to, and that name.
+fn parent<'j, 'n>(
+    json: &'j mut Value,
+    names: &[&'n str],
+) -> Option<(&'j mut Object<String, Value>, &'n str)> {
     let (last, parents) = names.split_last()?;
     let parent = parents
         .iter()
         .try_fold(json, |json, name| json.get_mut(name))?;
-    parent.as_object_mut()?.remove(*last)
+    Some((parent.as_object_mut()?, last))
 }
 
 /// Returns the value of each write to a map, whether it is visible, hidden or expired.
