@@ -87,6 +87,13 @@ pub enum NodeError {
          for backups: the cluster would refuse any other secret"
     )]
     SecretMissing,
+    /// The hub from `init` has lost its data, and knows no other hub.
+    #[error(
+        "this hub has run before, but its data directory is empty, so it would begin a second \
+         cluster. Check `--data` and its disk. To get the data back, start it with `--seed` and the \
+         address of another hub, or run `grapevine restore`. To begin anew, add `--new-cluster`"
+    )]
+    DataLost,
     /// The node made access tokens while it was standalone, and would bring them into a cluster.
     #[error(
         "this node made access tokens before it had seeds, and they would become valid in the \

@@ -152,14 +152,15 @@ impl Pruner<'_> {
         let members = convergence
             .disagreeing
             .iter()
-            .chain(&convergence.uncompared);
+            .chain(&convergence.uncompared)
+            .chain(&convergence.absent);
         let names: Vec<&str> = members.map(|member| member.name.as_str()).collect();
         if names.is_empty() {
             return Ok(());
         }
         Err(ServiceError::NotConverged(format!(
-            "{} may have records that name the files; try again when `grapevine cluster wait` \
-             succeeds",
+            "{} may have records that name the files; try again when all members have synced, or \
+             after `grapevine cluster forget` of a lost one",
             name_list(&names)
         )))
     }

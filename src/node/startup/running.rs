@@ -13,7 +13,7 @@ use grapevine_cluster::{
 };
 use grapevine_config::{NodeConfig, SettingValues};
 use grapevine_http::InProcessApi;
-use grapevine_model::{ClusterMark, Condition};
+use grapevine_model::{ClusterMark, Condition, PartitionId};
 use grapevine_service::{
     Hints, Service, ServiceOptions,
     access::{GrantError, Grants},
@@ -419,6 +419,19 @@ fn config_for(config: &NodeConfig, store: &Store) -> Result<NodeConfig, NodeErro
         let has_run_alone = store.snapshot().state().is_standalone()
             && first_token::is_stored(&config, &Grants::new(store.clone()));
         config.new_cluster |= has_run_alone || config.setup().first_start().exists();
+    }
+    // Its first token would be valid again, even if the cluster has revoked it.
+    let setup = config.setup();
+    let has_run =
+        config.first_token_file == Some(setup.first_token()) && !setup.first_start().exists();
+    let state = store.snapshot().state().clone();
+    let is_empty = !state.is_standalone()
+        && state
+            .partition(PartitionId::member_list())
+            .vector
+            .is_empty();
+    if has_run && is_empty && !config.looks_for_cluster() && !config.new_cluster {
+        return Err(NodeError::DataLost);
     }
     Ok(config)
 }

@@ -12,7 +12,8 @@ async fn a_connection_has_no_database_after_a_refused_select() {
         client.request(select).await;
         for command in ["GET session", "DEL session", "KEYS *", "FLUSHDB"] {
             let reply = client.request(command).await;
-            assert!(reply.contains("has no database"), "{command}: {reply}");
+            let expected = "-UNSUPPORTED this connection has no database";
+            assert!(reply.starts_with(expected), "{command}: {reply}");
         }
         assert_eq!(client.request("PUBLISH news x").await, ":0\r\n");
         client.request(recovery).await;

@@ -323,6 +323,19 @@ def test_wiped_nodes_found_no_cluster_and_another_cluster_is_ignored(machine):
     assert "found a hub" not in stranger.read("node.log")
 
 
+def test_the_first_hub_begins_no_second_cluster_after_the_loss_of_its_data(machine):
+    first, second = machine("first"), machine("second")
+    first.run("grapevine init")
+    first.serve(wait=READY)
+    second.serve(f"--join {first.invite('--hub second')}", READY)
+    first.run("grapevine kv put plan secret; grapevine cluster wait --members 2")
+    first.lose_disk()
+    for _ in range(2):
+        assert "--seed" in first.run("! timeout 20 grapevine serve 2>&1")
+    first.serve("--seed 10.8.0.2:7901", READY)
+    assert first.get("plan") == "secret"
+
+
 def test_a_flood_of_announcements_takes_no_memory_and_ends_no_link(machine):
     hubs = {name: machine(name) for name in ("hub1", "hub2")}
     follow("discovery.md", hubs)

@@ -148,7 +148,7 @@ def test_every_write_of_a_long_pipeline_succeeds(client):
 def test_an_unsupported_command_is_refused_with_a_reason(client):
     with pytest.raises(ResponseError, match="grapevine lock"):
         client.set("lock", "me", nx=True, ex=10)
-    with pytest.raises(ResponseError, match="not supported"):
+    with pytest.raises(ResponseError, match="^UNSUPPORTED scripts"):
         client.eval("return 1", 0)
     with pytest.raises(ResponseError, match="not supported"):
         client.execute_command("WATCH", "a")

@@ -13,8 +13,10 @@ use crate::{
 const NO_WATCH: RedisError = RedisError::refusal(
     "ERR WATCH is not supported: another node can change the key at the same time, and both changes are kept. Use a database with consensus for transactions that depend on what they read",
 );
+/// phpredis hides an error that begins with `ERR`, and Laravel's rate limiter then limits nothing.
 const NO_SCRIPTS: RedisError = RedisError::refusal(
-    "ERR scripts are not supported: their result could not be merged with that of another node",
+    "UNSUPPORTED scripts are not supported: their result could not be merged with that of another \
+     node",
 );
 
 pub(crate) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {

@@ -33,9 +33,10 @@ const AT_ONCE: [&str; 6] = ["exec", "discard", "multi", "watch", "quit", "reset"
 /// Maximum number of `INFO` and `PUBSUB` in a transaction, whose replies all wait in memory.
 const MAX_REPORTS: usize = 4;
 
+/// phpredis hides an error that begins with `ERR`, and returns `false`.
 const NO_DATABASE: RedisError = RedisError::refusal(
-    "ERR this connection has no database, because its SELECT was refused. Use database 0, and \
-     separate your data with key prefixes",
+    "UNSUPPORTED this connection has no database, because its SELECT was refused. Use database 0, \
+     and separate your data with key prefixes",
 );
 
 /// A command that runs alone, after those before it.
