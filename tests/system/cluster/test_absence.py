@@ -161,6 +161,20 @@ def test_a_ship_and_a_clinic_merge_after_a_year_as_after_a_day(start_hub, start_
     eventually(lambda: holds(hub), {})
 
 
+def test_no_file_is_pruned_until_an_absent_member_is_forgotten(start_hub, start_leaf):
+    hub = start_hub(**IMPATIENT)
+    ship = start_leaf(hub, "ship", **IMPATIENT)
+    converge(hub, ship)
+    ship.kill()
+    hub.call("PUT", f"/v1/kv/order/~files/{uuid.uuid4()}/000000", "abc")
+    eventually(lambda: holds(hub), {"ship": True}, 90)
+    prune = ("POST", "/v1/admin/files/prune", {"older_than": 0})
+    response = hub.send(*prune)
+    assert response.status == 504 and "ship" in response.json()["detail"]
+    hub.run("cluster", "forget", "ship", "--yes")
+    eventually(lambda: hub.call(*prune).json()["files"], 1)
+
+
 def test_only_three_results_differ_after_the_hold_has_ended(start_hub, start_leaf):
     settings = IMPATIENT | {"remember_deletions_mib": 1, "max_clock_skew_ms": 1_000}
     hub = start_hub(**settings)

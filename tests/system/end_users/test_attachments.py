@@ -175,19 +175,6 @@ def test_pruning_needs_every_member(node, client, start_node):
     assert stored_files(client)
 
 
-def test_pruning_waits_for_an_absent_member_until_it_is_forgotten(start_node):
-    node = start_node("one", new_cluster="true", max_offline_s=10)
-    ship = start_node("two", seed=node.peer)
-    converge(node, ship)
-    ship.stop()
-    eventually(lambda: any(member["absence"] for member in node.status()["members"]), True, 120)
-    node.call("PUT", f"/v1/kv/{ORDER}/~files/{uuid.uuid4()}/000000", "abc")
-    response = node.send("POST", PRUNE, {"older_than": 0})
-    assert response.status == 504 and "two" in response.json()["detail"]
-    cli(node, "cluster", "forget", "two", "--yes", check=True)
-    eventually(lambda: node.call("POST", PRUNE, {"older_than": 0}).json()["files"], 1)
-
-
 def test_separated_nodes_keep_both_files_and_one_copy_of_a_repeated_part(program, tmp_path):
     with DevCluster(program, tmp_path, 2) as dev:
         with Client(dev.http_urls[0]) as one, Client(dev.http_urls[1]) as two:

@@ -2,7 +2,8 @@
 process.env.NO_DEPRECATION = "express-session";
 const { once } = require("node:events");
 const { createInterface } = require("node:readline");
-const { RedisStore } = require("connect-redis");
+// This package exports only for `import`, which ignores NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 const express = require("express");
 const session = require("express-session");
 const { createClient } = require("redis");

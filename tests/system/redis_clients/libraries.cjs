@@ -6,7 +6,8 @@ const { createServer } = require("node:http");
 const { setTimeout: pause } = require("node:timers/promises");
 const { isDeepStrictEqual } = require("node:util");
 const { createAdapter } = require("@socket.io/redis-adapter");
-const { RedisStore } = require("connect-redis");
+// This package exports only for `import`, which ignores NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 const express = require("express");
 const session = require("express-session");
 const { createClient } = require("redis");
