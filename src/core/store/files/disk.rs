@@ -43,9 +43,17 @@ impl DataOptions {
         if self.is_read_only {
             builder.create_with_backend(Overlay::new(file).map_err(std::io::Error::from)?)
         } else {
+            settle_length(&file)?;
             builder.create_with_backend(file)
         }
     }
+}
+
+/// Makes the length of `file` durable. After a failed sync, the kernel may report a length that the
+/// disk does not have. redb would store that one, and take the file for truncated after a crash.
+fn settle_length(file: &impl StorageBackend) -> Result<(), std::io::Error> {
+    file.set_len(file.len()?)?;
+    Ok(file.sync_data()?)
 }
 
 /// Opens the files of a store.
