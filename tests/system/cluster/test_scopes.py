@@ -315,7 +315,12 @@ def test_the_orders_of_a_dead_hub_do_not_travel_with_each_sale(hub, second_hub, 
             eventually(lambda path=path: hub.send("GET", path).body.decode(), text, 90)
         return line_bytes() - before
 
-    shop = open_shop("oslo")
+    # These are the settings of a metered line. Without them, vectors take most of the bytes.
+    for node in (hub, second_hub):
+        node.stop()
+        node.settings["peer_compression"] = "true"
+        node.start(env=ENVIRONMENT)
+    shop = open_shop("oslo", peer_compression="true")
     converge(hub, second_hub, shop)
     usual = bytes_of_sales("first")
     hub.stop()
