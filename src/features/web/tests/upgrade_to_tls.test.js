@@ -67,7 +67,8 @@ test("no client loses an edit or has one rejected on the way to TLS", async (t) 
   const sell = async () => {
     const response = await fetch(`${origin}/v1/counters/sales/increment`, { method: "POST", headers });
     assert.equal(response.status, 200);
-    assert.match(await incrementOverRedis(fromAfar(redis), token), new RegExp(`:${++sales}\r`));
+    sales += 2;
+    assert.match(await incrementOverRedis(fromAfar(redis), token), new RegExp(`:${sales}\r`));
   };
   const assertRefused = async () => {
     assert.equal((await fetch(`${origin}/v1/counters/sales/increment`, { method: "POST", headers })).status, 503);

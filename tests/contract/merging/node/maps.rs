@@ -48,7 +48,9 @@ fn assert_erased(entity: &Entity) {
         .flat_map(|name| map.writes(name, 0))
     {
         for names in map.masked_members(entry) {
-            let stored: Value = serde_json::from_slice(&entry.bytes[1..]).unwrap_or_default();
+            // The first byte is the format. A creation has no bytes.
+            let json = entry.bytes.get(1..).unwrap_or_default();
+            let stored: Value = serde_json::from_slice(json).unwrap_or_default();
             let member = names.iter().fold(&stored, |json, name| &json[name]);
             assert!(member.is_null(), "{names:?} is still in {stored}");
         }
