@@ -1,10 +1,10 @@
 //! Invariant 2: a dot names one immutable write to one entity for ever, and `seq` is contiguous
-//! from 1.
+//! from 1. Only masked members leave its values.
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Dot, FieldCell, FieldKey, ReplicaId, Seq};
-use grapevine_model::{Claim, Op, PartitionId};
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldCell, FieldKey, ReplicaId, Seq};
+use grapevine_model::{Claim, EntityId, Op, PartitionId, map::erase_members};
 
 use super::Observation;
 use crate::{reference::history::is_local, world::World};
@@ -71,9 +71,10 @@ fn check_foreign(world: &World, op: &Op) -> Result<(), String> {
             let written = world.history.write(op.partition, cell.dot);
             let same = written.is_some_and(|(id, cells)| {
                 *id == entity.id
-                    && cells
-                        .iter()
-                        .any(|written| written.field == *field && written.cell == *cell)
+                    && cells.iter().any(|written| {
+                        written.field == *field
+                            && (written.cell == *cell || is_erased(world, id, written, cell))
+                    })
             });
             if !same {
                 return Err(format!("{cell:?} of {} was never written", entity.id));
@@ -81,6 +82,24 @@ fn check_foreign(world: &World, op: &Op) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Returns true if `cell` is `written` without members that masks of the entity `id` have named.
+fn is_erased(world: &World, id: &EntityId, written: &FieldCell, cell: &Cell) -> bool {
+    let writes = &world.history.partitions[&id.partition()].entities[id];
+    let masks = writes
+        .values()
+        .flatten()
+        .filter(|other| other.field.is_mask());
+    let mut versions = BTreeSet::from([written.cell.clone()]);
+    for mask in masks {
+        let mut entity = Entity::default();
+        entity.merge_cell(mask.clone());
+        let erase = |version| entity.erased_cell(&written.field, version, erase_members);
+        let erased: Vec<_> = versions.iter().map(erase).collect();
+        versions.extend(erased);
+    }
+    versions.contains(cell)
 }
 
 #[test]
