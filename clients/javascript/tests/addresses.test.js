@@ -5,7 +5,9 @@ import { inspect } from "node:util";
 import { Grapevine } from "../src/client.js";
 
 test("a token goes to another machine only over TLS or by an option", async (t) => {
-  const fetch = t.mock.method(globalThis, "fetch", async () => Response.json({ value: 1 }, { headers: { "Grapevine-Api": "1" } }));
+  const fetch = t.mock.method(globalThis, "fetch", async () =>
+    Response.json({ value: 1 }, { headers: { "Grapevine-Api": "1" } }),
+  );
   const read = (/** @type {object} */ options) => new Grapevine({ rounds: 1, ...options }).counters.get("visits");
   for (const nodes of ["hub.example:7801", "http://10.8.0.1", "http://localhost.example", "http://127.0.0.1.example"]) {
     fetch.mock.resetCalls();

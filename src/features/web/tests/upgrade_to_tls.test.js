@@ -1,5 +1,5 @@
 // Upgrades two hubs of 0.7.0 by the steps in the changelog, while other machines use plain HTTP and Redis.
-// `tests/system/cluster/test_upgrade.py` runs this file in a network that has the address `HOST`, and names the old program.
+// `tests/system/cluster/test_upgrade.py` builds the old program, and runs this file in a network with `HOST`.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
@@ -77,8 +77,7 @@ test("no client loses an edit or has one rejected on the way to TLS", async (t) 
   // A person accepts the node's own certificate once.
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
   let plain = await openApplication(context, origin, token);
-  const assertSent = (orders) =>
-    until(async () => `${await plain.sync()}` === `0,0,${orders}`, `${orders} orders are sent`, 90);
+  const assertSent = (orders) => until(async () => `${await plain.sync()}` === `0,0,${orders}`, `${orders} orders are sent`, 90);
   await plain.order("before");
   await assertSent(1);
   await sell();
