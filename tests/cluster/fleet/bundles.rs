@@ -138,6 +138,16 @@ async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
     let ids = [create(&office, "Ada").await, create(&galley, "Bo").await];
     delete(&office, &ids[0]).await;
     delete(&galley, &ids[1]).await;
+    // A node collects only where it has all writes in the newest reports. These days are shorter
+    // than a pull, so that seldom holds for the partition of the news.
+    let partition = |key: &str| {
+        EntityId::new(Collection::Kv, key)
+            .expect("a valid key")
+            .partition()
+    };
+    let is_apart = |key: &String| ids.iter().all(|id| partition(id) != partition(key));
+    let tag = (0..).map(|number| format!("{{{number}}}")).find(is_apart);
+    let tag = tag.expect("the numbers do not end");
     let began = Instant::now();
     let mut tokens = [None, None];
     let mut days = tokio::time::interval(DAY);
@@ -148,7 +158,7 @@ async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
         for node in all {
             // Neither site has a majority, so a silent member would show as a warning.
             assert_eq!(node.cluster().membership_warnings(), [""; 0]);
-            put(node.store(), node.name(), b"news").await;
+            put(node.store(), &format!("{tag}{}", node.name()), b"news").await;
         }
         swap([&home, &bridge], &mut tokens).await;
     }
