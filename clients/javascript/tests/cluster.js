@@ -260,11 +260,11 @@ export class Link {
     const [toNode, toClient] = [this.#writer(node), this.#writer(client)];
     // A copy that was offline sends no edit until a node has responded to a ping, so that response is not lost.
     let isPing = false;
-    client.on("data", (bytes) => {
+    client.on("data", (/** @type {Buffer} */ bytes) => {
       isPing = bytes.includes("GET /healthz ");
       if (this.#state !== "silent") toNode(bytes);
     });
-    node.on("data", (bytes) => {
+    node.on("data", (/** @type {Buffer} */ bytes) => {
       if (this.#state === "deaf" && !isPing) client.destroy();
       else if (this.#state === "open" || this.#state === "deaf") toClient(bytes);
     });

@@ -146,8 +146,10 @@ async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
             .partition()
     };
     let is_apart = |key: &String| ids.iter().all(|id| partition(id) != partition(key));
-    let tag = (0..).map(|number| format!("{{{number}}}")).find(is_apart);
-    let tag = tag.expect("the numbers do not end");
+    let tag = (0..100)
+        .map(|number| format!("{{{number}}}"))
+        .find(is_apart);
+    let tag = tag.expect("there are many partitions");
     let began = Instant::now();
     let mut tokens = [None, None];
     let mut days = tokio::time::interval(DAY);
