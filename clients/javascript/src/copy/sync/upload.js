@@ -140,7 +140,10 @@ export class Uploader {
     if (first.length === 0) return;
     // An edit that was sent cannot be joined any more, even if the request has failed. And it waits
     // for the person if the line stays down for longer than the nodes remember edits.
-    const isSilent = !isOnline || Math.abs(Date.now() - this.#heardAt) > MAX_SILENCE_MS;
+    const isSilent =
+      !isOnline ||
+      globalThis.navigator?.onLine === false ||
+      Math.abs(Date.now() - this.#heardAt) > MAX_SILENCE_MS;
     if (isSilent || requestBytes(first) >= MIN_BLOCKED_BYTES) await this.#ping();
     for (let results = await this.#send(); results; results = await this.#send())
       await onSent(results);
