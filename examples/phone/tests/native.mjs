@@ -92,8 +92,8 @@ function sqliteModule(toBytes, directory) {
         ArrayBuffer.isView(value) ? Buffer.from(value) : value,
       );
       const hasRows = this.prepared.columns().length > 0;
-      const rows = hasRows ? this.prepared.all(parameters) : [];
-      if (!hasRows) this.prepared.run(parameters);
+      const rows = hasRows ? this.prepared.all(...parameters) : [];
+      if (!hasRows) this.prepared.run(...parameters);
       const toPhone = (value) => (value?.byteLength === undefined ? value : toBytes(value));
       this.rows = rows.map((row) => Object.values(row).map(toPhone));
       return { lastInsertRowId: 0, changes: 0, firstRowValues: this.rows.shift() ?? [] };
