@@ -13,7 +13,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 def test_the_program_and_its_tests_pass_cargo_check_without_warnings(cross_environment, target):
     rust_target(target)
     skip_c = Path(__file__).with_name("skip-c")
-    environment = cross_environment | dict.fromkeys(["TARGET_CC", "TARGET_CXX", "TARGET_AR"], skip_c)
+    tools = ["TARGET_CC", "TARGET_CXX", "TARGET_AR"]
+    environment = cross_environment | dict.fromkeys(tools, skip_c)
     # Without this, blake3 needs the assembler of Microsoft.
     environment["CARGO_FEATURE_PURE"] = "1"
     flags = ["--locked", "--workspace", "--all-targets", "--keep-going", "--color=never"]
