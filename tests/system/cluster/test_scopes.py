@@ -315,7 +315,7 @@ def test_the_orders_of_a_dead_hub_do_not_travel_with_each_sale(hub, second_hub, 
             eventually(lambda path=path: hub.send("GET", path).body.decode(), text, 90)
         return line_bytes() - before
 
-    # These are the settings of a metered line. Without them, vectors take most of the bytes.
+    # The bound is for a metered line. Without compression, the ratio is about 2.8 anyway.
     for node in (hub, second_hub):
         node.stop()
         node.settings["peer_compression"] = "true"
