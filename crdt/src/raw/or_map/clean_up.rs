@@ -124,8 +124,9 @@ impl OrMapView<'_> {
         let mut write = after.write(dot, time, before_ms);
         for path in after.outdated_masks() {
             // Until a mask is stable, a value that it names may still be on its way.
-            if after.masks[path].is_dirty || is_stable(&mask_key(path)) {
-                write.write_mask(path, &[]);
+            let is_stable = is_stable(&mask_key(path));
+            if after.masks[path].is_dirty || is_stable {
+                write.write_mask(path, &[], is_stable);
             }
         }
         let cancellations =

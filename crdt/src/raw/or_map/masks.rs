@@ -15,7 +15,7 @@ use super::{
     path,
     view::Mask,
 };
-use crate::raw::{Cell, Entity, FieldKey, Observation, Value};
+use crate::raw::{Cell, Entity, FieldKey, Observation, Rank, Value};
 
 impl<'a> OrMapView<'a> {
     /// Returns the members of the value of `entry` that are cancelled. Each is a list of names that
@@ -134,15 +134,26 @@ pub(super) fn cancelled_path<'a>(key: &FieldKey, text: &'a str) -> Path<'a> {
 
 impl OrMapWrite<'_> {
     /// Writes the mask at `path` again, with `more` values.
-    pub(super) fn write_mask(&mut self, path: &Path<'_>, more: &[Entry<'_>]) {
+    ///
+    /// The mask of another replica can arrive before a value that it names. So its cell stays,
+    /// unless `is_stable` says that nothing is on its way any more.
+    pub(super) fn write_mask(&mut self, path: &Path<'_>, more: &[Entry<'_>], is_stable: bool) {
         let mut values = self.map.masked_values(path);
+        let key = mask_key(path);
+        let seen = self.map.entity.field(&key).map_or_default(|field| {
+            let is_early = |cell: &&Cell| {
+                !is_stable
+                    && cell.dot.replica != self.dot.replica
+                    && matches!(content(cell), Some(Content::Mask(named)) if !named.is_subset(&values))
+            };
+            field.seen_except(field.cells().filter(is_early).map(|cell| cell.dot))
+        });
         values.extend(more.iter().map(Entry::id));
-        let value = if values.is_empty() {
-            Value::Tombstone
+        if values.is_empty() {
+            self.push(key, Rank::default(), seen, Value::Tombstone);
         } else {
-            Content::Mask(values).into()
-        };
-        self.replace(mask_key(path), value);
+            self.push(key, Rank::at(self.time), seen, Content::Mask(values).into());
+        }
     }
 }
 
@@ -161,24 +172,13 @@ impl Entity {
     }
 
     /// Returns the value with which `cell` is written again under another dot. Masks know a value
-    /// by its first dot, so it takes that along.
+    /// by its first dot, so it takes that along, also for masks that have not arrived.
     #[must_use]
-    pub fn rewritten_value(&self, key: &FieldKey, cell: &Cell) -> Value {
-        let Some(entry) = Entry::new(key, cell).filter(|entry| !entry.is_creation()) else {
+    pub fn rewritten_value(key: &FieldKey, cell: &Cell) -> Value {
+        let can_be_masked = |entry: &Entry<'_>| !entry.is_creation() && key.map_path().is_some();
+        let Some(entry) = Entry::new(key, cell).filter(can_be_masked) else {
             return cell.value.clone();
         };
-        let is_masked = self
-            .nested_fields(&entry.path())
-            .flat_map(|(_, field)| field.cells())
-            .any(|cell| match content(cell) {
-                Some(Content::Mask(values) | Content::HidingMask(values)) => {
-                    values.contains(&entry.id())
-                }
-                _ => false,
-            });
-        if !is_masked {
-            return cell.value.clone();
-        }
         Content::TaggedValue(Box::new(TaggedValue {
             generation: entry.generation,
             creates_map: entry.creates_map,

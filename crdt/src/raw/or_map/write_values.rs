@@ -71,7 +71,7 @@ impl<'a> OrMapWrite<'a> {
             .copied()
             .collect();
         if !above.is_empty() {
-            self.write_mask(path, &above);
+            self.write_mask(path, &above, false);
         }
         let at_path = self.map.entries_at(path);
         self.cancel_values(at_path, |entry| {

@@ -71,7 +71,6 @@ pub(super) fn rewrite(
     old.sort_by(|(a, left, _), (b, right, _)| {
         (left.rank, left.dot, a).cmp(&(right.rank, right.dot, b))
     });
-    let before = entity.clone();
     let replaced: BTreeSet<_> = old
         .iter()
         .map(|(field, cell, _)| (field, cell.dot))
@@ -93,7 +92,7 @@ pub(super) fn rewrite(
         };
         allocator.latest = allocator.latest.max(time);
         let dot = allocator.next_dot()?;
-        let value = before.rewritten_value(&field, &cell);
+        let value = Entity::rewritten_value(&field, &cell);
         entity.merge_cell(FieldCell::new(field, Rank::at(time), dot, seen, value));
     }
     Ok(())
@@ -256,19 +255,23 @@ mod tests {
 
     #[test]
     fn a_removed_member_of_a_replaced_object_stays_removed_after_a_rewrite() {
-        let mut entity = Entity::default();
-        for (seq, patch) in [
-            (1, r#"{"a":{"$replace":{"b":1}}}"#),
-            (2, r#"{"a":{"b":null}}"#),
-        ] {
+        let patched = |entity: &Entity, seq, patch| {
             let patch = Patch::from_json(serde_json::from_str(patch).expect("JSON"));
-            let edit = MapEdit::new(&entity, dot(1, seq), Timestamp::from_unix_ms(seq), seq);
+            let edit = MapEdit::new(entity, dot(1, seq), Timestamp::from_unix_ms(seq), seq);
             let cells = edit.patch(&patch.expect("a valid patch"));
+            let mut entity = entity.clone();
             entity.merge_under(None, cells);
+            entity
+        };
+        let before = patched(&Entity::default(), 1, r#"{"a":{"$replace":{"b":1}}}"#);
+        let after = patched(&before, 2, r#"{"a":{"b":null}}"#);
+        let fields = |entity: &Entity| Map::read(entity, 0).map(|map| map.to_json());
+        // The node that rewrites the value may not have the removal yet.
+        for known in [&before, &after] {
+            let mut entity = rewritten(known, 2, dot(1, 1));
+            entity.merge(&after);
+            assert_eq!(fields(&entity), fields(&after));
         }
-        let fields = |entity| Map::read(entity, 0).map(|map| map.to_json());
-        let rewritten = rewritten(&entity, 2, dot(1, 1));
-        assert_eq!(fields(&rewritten), fields(&entity));
     }
 
     /// Of two conflicts from one writer, only the later is chosen, and it is rewritten twice.

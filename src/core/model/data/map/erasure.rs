@@ -68,6 +68,7 @@ impl<'de> Visitor<'de> for Members {
 
 #[cfg(test)]
 mod tests {
+    use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
     use proptest::{
         collection::{btree_map, vec},
         prelude::*,
@@ -75,7 +76,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::data::map::{FieldValue, tree::remove_member};
+    use crate::data::map::{FieldValue, Map, MapEdit, Patch, tree::remove_member};
 
     const NAME: &str = "[a\"é]";
 
@@ -84,6 +85,32 @@ mod tests {
         leaf.prop_recursive(3, 24, 3, |inner| {
             btree_map(NAME, inner, 0..4).prop_map(|members| json!(members))
         })
+    }
+
+    #[test]
+    fn a_mask_that_arrives_before_its_value_survives_a_write_of_its_path() {
+        let patch = |entity: &mut Entity, replica, time, json: Value| {
+            let json = serde_json::from_value(json).expect("an object");
+            let dot = Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(time));
+            let edit = MapEdit::new(entity, dot, Timestamp::from_unix_ms(time), time);
+            let cells = edit.patch(&Patch::from_json(json).expect("a valid patch"));
+            entity.merge_under(None, cells.clone());
+            cells
+        };
+        let mut hub = Entity::default();
+        patch(&mut hub, 1, 1, json!({"a": {"$replace": {"pin": 1}}}));
+        let mut leaf = hub.clone();
+        let late = patch(
+            &mut leaf,
+            2,
+            2,
+            json!({"a": {"$replace": {"pin": 2, "b": 2}}}),
+        );
+        hub.merge_under(None, patch(&mut leaf, 3, 3, json!({"a": {"pin": null}})));
+        patch(&mut hub, 1, 4, json!({"a": {"pin": null}}));
+        hub.merge_under(None, late);
+        let map = Map::read(&hub, 5).expect("the map exists");
+        assert_eq!(map.value_at("a"), json!({"b": 2}));
     }
 
     proptest! {
