@@ -2,13 +2,14 @@
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{ErrorKind, Read, Write},
+    io::{Error, ErrorKind, Read, Write},
+    ops::Bound::Unbounded,
     path::Path,
     sync::{Arc, Mutex, Weak},
 };
 
 use grapevine_util::mutex::lock;
-use redb::{Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Database, DatabaseError, StorageBackend};
 
 use super::{
     data::{disk_reads::DiskReads, page_checksums::PageChecksums, write_back::WriteBack},
@@ -41,7 +42,7 @@ impl DataOptions {
         let mut builder = Database::builder();
         builder.set_cache_size(self.cache_bytes);
         if self.is_read_only {
-            builder.create_with_backend(Overlay::new(file).map_err(std::io::Error::from)?)
+            builder.create_with_backend(Overlay::new(file).map_err(Error::from)?)
         } else {
             settle_length(&file)?;
             builder.create_with_backend(file)
@@ -51,16 +52,29 @@ impl DataOptions {
 
 /// Makes the length of `file` durable. After a failed sync, the kernel may report a length that the
 /// disk does not have. redb would store that one, and take the file for truncated after a crash.
-fn settle_length(file: &impl StorageBackend) -> Result<(), std::io::Error> {
-    file.set_len(file.len()?)?;
-    Ok(file.sync_data()?)
+fn settle_length(file: &impl StorageBackend) -> Result<(), DatabaseError> {
+    // Another process may be growing the file, and must not get it truncated.
+    let is_locked = match file.try_lock_range(Unbounded, Unbounded) {
+        Ok(false) => return Err(DatabaseError::DatabaseAlreadyOpen),
+        Err(BackendError::Unsupported) => false,
+        result => result.map_err(Error::from)?,
+    };
+    let settle = || {
+        file.set_len(file.len()?)?;
+        file.sync_data()?;
+        if is_locked {
+            file.unlock_range(Unbounded, Unbounded)?;
+        }
+        Ok::<_, Error>(())
+    };
+    Ok(settle()?)
 }
 
 /// Opens the files of a store.
 pub(crate) trait Disk: Send + Sync + 'static {
     /// Opens or creates the write-ahead log at `path`. Returns [`ErrorKind::WouldBlock`] if it is
     /// open already.
-    fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error>;
+    fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, Error>;
 
     /// Opens or creates `data.redb` at `path`.
     fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError>;
@@ -88,7 +102,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
 
     /// Checks that the files in `directory` can grow again. `longest` is the length of the longest
     /// one.
-    fn check_space(&self, directory: &Path, longest: u64) -> Result<(), std::io::Error>;
+    fn check_space(&self, directory: &Path, longest: u64) -> Result<(), Error>;
 }
 
 /// The free space that a full disk must have again before the store writes to it. With less, the
@@ -106,7 +120,7 @@ pub(crate) struct FileSystem {
 }
 
 impl Disk for FileSystem {
-    fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error> {
+    fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, Error> {
         let file = WalFile::new(open_file(path)?)?;
         file.try_lock()?;
         Ok(Box::new(file))
@@ -140,7 +154,7 @@ impl Disk for FileSystem {
         })
     }
 
-    fn check_space(&self, directory: &Path, longest: u64) -> Result<(), std::io::Error> {
+    fn check_space(&self, directory: &Path, longest: u64) -> Result<(), Error> {
         let path = directory.join(PROBE);
         let probed = probe(&path, longest);
         let removed = fs::remove_file(&path);
@@ -149,7 +163,7 @@ impl Disk for FileSystem {
 }
 
 /// Opens a file, or creates it.
-fn open_file(path: &Path) -> Result<File, std::io::Error> {
+fn open_file(path: &Path) -> Result<File, Error> {
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true).create(true).truncate(false);
     options.open(path)
@@ -157,7 +171,7 @@ fn open_file(path: &Path) -> Result<File, std::io::Error> {
 
 /// Writes a small file and then extends it: only the write fails on a full disk, and only the
 /// extension fails at a file size limit.
-fn probe(path: &Path, longest: u64) -> Result<(), std::io::Error> {
+fn probe(path: &Path, longest: u64) -> Result<(), Error> {
     let mut file = File::create(path)?;
     file.write_all(&vec![0; MIN_FREE_BYTES])?;
     file.sync_data()?;
@@ -167,7 +181,7 @@ fn probe(path: &Path, longest: u64) -> Result<(), std::io::Error> {
 /// Empties a file whose creation was interrupted by a crash. redb writes the magic number last, and
 /// does not open a file without one, although such a file cannot hold data. The caller holds
 /// the lock of the write-ahead log, so no other process is creating this file.
-fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
+fn discard_unfinished(path: &Path) -> Result<(), Error> {
     let mut file = match OpenOptions::new().read(true).write(true).open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -186,3 +200,21 @@ fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
 
 /// The length of redb's magic number.
 const MAGIC_BYTES: usize = 9;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_length_of_a_file_that_is_open_elsewhere_is_not_set() -> Result<(), DatabaseError> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join(DATA);
+        let open = || FileSystem::default().open_data(&path, DataOptions::writable(1 << 20));
+        let _database = open()?;
+        let long_ago = std::time::UNIX_EPOCH;
+        open_file(&path)?.set_modified(long_ago)?;
+        assert!(matches!(open(), Err(DatabaseError::DatabaseAlreadyOpen)));
+        assert_eq!(path.metadata()?.modified()?, long_ago);
+        Ok(())
+    }
+}

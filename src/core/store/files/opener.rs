@@ -31,10 +31,6 @@ pub const STORE_FILES: [&str; 2] = [DATA, WAL];
 /// and the next one waits.
 const FULLEST_PERCENT: usize = 200;
 
-/// redb checks its whole tree whenever a `data.redb` of at most this size is opened. For a larger
-/// file, that would delay each start by seconds.
-const MAX_CHECKED_BYTES: u64 = 512 * 1024 * 1024;
-
 /// Opens the files of one store, as often as needed.
 pub(crate) struct Opener {
     pub(crate) options: StoreOptions,
@@ -281,9 +277,8 @@ impl Opener {
     fn open_intact(&self) -> Result<Database, StoreError> {
         let mut database = self.open_database()?;
         let rebuild = self.rebuild();
-        let file = self.options.directory.join(DATA).metadata();
-        let is_small = file.is_ok_and(|file| file.len() <= MAX_CHECKED_BYTES);
-        if !rebuild.is_pending() && (!is_small || is_intact(&mut database)?) {
+        // This reads the whole file. But damage in its tree could hide data, or show older data.
+        if !rebuild.is_pending() && is_intact(&mut database)? {
             return Ok(database);
         }
         let result = rebuild.run(&database, Losses::Known);
