@@ -158,7 +158,8 @@ pub enum EditOutcome {
     TooOld,
     /// Nothing is written: the edit is not possible.
     Rejected(String),
-    /// Nothing is written: this replica lacks the edit that this one follows.
+    /// Nothing is written: this replica lacks the edit that this one follows, or the member of a
+    /// set that it removes.
     Behind,
 }
 
@@ -282,6 +283,18 @@ impl OfflineEdit {
             version: EntityVersion::from_observation(self.version.observation.clone()),
             ..self.clone()
         })
+    }
+
+    /// Returns true if a replica with `entity` and `vector` lacks writes that the client had read.
+    /// The entity can have writes before the vector does.
+    #[must_use]
+    pub fn lacks_read_writes(&self, entity: &Entity, vector: &VersionVector) -> bool {
+        self.version.lacking(vector) > 0 && {
+            let last_dots = entity.last_dots();
+            let mut stored = vector.clone();
+            stored.join(&last_dots.iter().map(|dot| (dot.replica, dot.seq)).collect());
+            self.version.lacking(&stored) > 0
+        }
     }
 
     /// Applies the edit. Returns the cells of the write, and the result.

@@ -1,6 +1,6 @@
 //! An offline edit is a write of a batch, plus its id, its time and the version that was read.
 
-use std::error::Error;
+use std::{error::Error, time::Duration};
 
 use grapevine_client::{ChangesQuery, edit_group};
 use proptest::{
@@ -338,6 +338,31 @@ async fn an_edit_in_the_words_of_0_5_is_rejected_and_changes_nothing() {
         assert_eq!(result["status"], "rejected", "{result}");
         assert_eq!(item.value().await, value);
     }
+}
+
+#[tokio::test]
+async fn a_removal_from_a_set_waits_for_the_addition_that_its_client_had_read() {
+    let start = || TestNode::start_api().service(|options| options.token_wait = Duration::ZERO);
+    let (near, far) = (start().await, start().await);
+    // A replica of a sharded run cannot be left behind in this way.
+    if crate::support::shards::is_sharded_run() {
+        return;
+    }
+    let read = Item::new(&near, "sets");
+    assert!(
+        read.write(json!({"op": "put", "members": ["a", "b"]}))
+            .await
+    );
+    let version = read.version().await;
+    let item = Item { node: &far, ..read };
+    let removal = json!({"op": "patch", "patch": {"remove": ["a"]}});
+    assert_eq!(
+        item.edit(removal.clone(), &version, 0).await["status"],
+        "behind"
+    );
+    far.pull(&near).await;
+    assert_eq!(item.edit(removal, &version, 0).await["status"], "applied");
+    assert_eq!(item.value().await["items"], json!(["b"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

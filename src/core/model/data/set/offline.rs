@@ -70,6 +70,10 @@ impl OfflineOperation for Operation {
                     };
                     (offline.rank(&field), generation.value(bytes.clone()))
                 }
+                // A tombstone cannot cancel an addition that arrives later.
+                Self::Remove if edit.lacks_read_writes(context.entity, context.vector) => {
+                    return (Vec::new(), EditOutcome::Behind);
+                }
                 Self::Remove if !context.entity.is_visible() => {
                     return (Vec::new(), EditOutcome::AlreadyThere);
                 }
