@@ -139,6 +139,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Serves other machines also without TLS. Anybody on the network path can then read their
+    /// access tokens and their data.
+    pub const fn allow_plaintext(mut self) -> Self {
+        self.config.allow_plaintext = true;
+        self
+    }
+
     /// Opens the data, and joins the seeds in the background. It waits for another node only to
     /// [`join`](Self::join).
     ///

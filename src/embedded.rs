@@ -122,7 +122,9 @@ impl Node {
         self.parts.client.clone()
     }
 
-    /// Returns the HTTP API for your own axum application. Its requests need access tokens.
+    /// Returns the HTTP API for your own axum application. Its requests need access tokens. It
+    /// serves other machines only if your server has TLS, and says so with
+    /// [`Encrypted`](crate::Encrypted).
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), grapevine::SetupError> {

@@ -46,6 +46,7 @@ mod embedded;
 pub use builder::{NodeBuilder, new_secret};
 pub use embedded::{Node, SetupError};
 pub use grapevine_client::*;
+pub use grapevine_http::Encrypted;
 
 #[cfg(doctest)]
 #[doc = include_str!("../clients/rust/client/example.md")]

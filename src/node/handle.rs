@@ -43,6 +43,7 @@ impl NodeCore {
         let config = &self.node.config;
         let mut state = HttpState::new(Arc::clone(&self.service), HttpLimits::from(config));
         state.missing_features = features::missing_features(config.features);
+        state.allows_plaintext = config.allows_plaintext();
         state.spool.clone_from(&config.data);
         (state, self.features.routes(config, &self.service))
     }

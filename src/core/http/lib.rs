@@ -32,5 +32,5 @@ pub use openapi::manual::{ManualFiles, set_manual};
 pub use policy::{Credentials, Policy};
 pub use request::path_prefix::path_prefix;
 pub use routes::{FeatureRoutes, Routes};
-pub use server::{body_file::spool, in_process::InProcessApi, serve};
+pub use server::{Encrypted, body_file::spool, in_process::InProcessApi, serve};
 pub use state::{HttpLimits, HttpState, MissingFeature, ParseWrite, WriteHooks};

@@ -76,9 +76,10 @@ const LINGER: Duration = Duration::from_secs(2);
 /// certificate, and the WebSocket of a leaf has its own encryption.
 const PLAIN_PATHS: [&str; 3] = ["/healthz", "/readyz", "/v1/peer"];
 
-/// An extension of a request whose connection has TLS.
+/// An extension of a request whose connection has TLS. A program that mounts the API in a server
+/// with TLS adds it, with `router.layer(Extension(Encrypted))`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Encrypted;
+pub struct Encrypted;
 
 /// Serves the API, with the routes of `features`, until `shutdown` is cancelled. While the node
 /// drains, `/readyz` says that it is shutting down, and each connection is closed after its next
@@ -150,7 +151,7 @@ async fn connection(accepted: IncomingConnection, state: Arc<HttpState>, router:
                 async move {
                     match response {
                         Some(response) => response.await,
-                        None => Ok(use_https()),
+                        None => Ok(use_https("set `allow_plaintext` on the node")),
                     }
                 }
             };
@@ -162,9 +163,11 @@ async fn connection(accepted: IncomingConnection, state: Arc<HttpState>, router:
 
 /// Refuses a request without TLS. The status is 503, so that a local copy keeps its edits: one of
 /// 0.7.0 takes a 400 for a rejected edit, and a 403 for a complete download.
-fn use_https() -> Response<Body> {
-    let detail = "this node serves other machines only over TLS: use https:// instead of http://, \
-                  or set `allow_plaintext` on the node";
+fn use_https(alternative: &str) -> Response<Body> {
+    let detail = format!(
+        "this node serves other machines only over TLS: use https:// instead of http://, or \
+         {alternative}"
+    );
     let mut response = Problem::new(ProblemKind::Unavailable, detail).into_response();
     add_security_headers(response.headers_mut(), false);
     let close = HeaderValue::from_static("close");

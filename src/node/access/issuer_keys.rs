@@ -27,7 +27,8 @@ use crate::{
     https::{BoxError, client_config, open_stream, with_causes},
 };
 
-/// The file in the data directory with the last keys from a URL.
+/// The file in the data directory with the last keys from a URL. Each node that has accepted JWTs
+/// has one.
 const CACHE_FILE: &str = "jwks.json";
 const MAX_JWKS_BYTES: usize = 1_024 * 1_024;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -75,7 +76,19 @@ impl KeyLoader {
                 }
             }
         }
+        // A full disk must not stop the start. The next one tries again.
+        if !loader.cache_file.exists()
+            && let Err(error) = loader.store(json!({})).await
+        {
+            tracing::warn!(error = with_causes(&*error), "cannot write {CACHE_FILE}");
+        }
         Ok(Some(loader))
+    }
+
+    /// Returns true if the node has users' data, and so must not become open when somebody removes
+    /// the settings for JWTs. Such a node is often on loopback, behind a proxy.
+    pub(crate) fn keeps_closed(config: &NodeConfig) -> bool {
+        !config.insecure && !config.is_playground && config.data.join(CACHE_FILE).exists()
     }
 
     pub(crate) fn issuer(&self) -> Arc<Issuer> {

@@ -275,6 +275,7 @@ impl NodeCore {
             issuer: key_loader.as_ref().map(KeyLoader::issuer),
             ..ServiceOptions::from(&node.config)
         };
+        options.is_open &= !KeyLoader::keeps_closed(&node.config);
         options.user_limits.max_connections = grapevine_server::max_connections();
         add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));

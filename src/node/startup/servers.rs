@@ -79,13 +79,11 @@ impl Node {
         let (state, mut routes) = core.http_parts();
         routes.push(websocket::routes(&core.node));
         let has_own_certificate = config.uses_own_certificate();
-        let allows_plaintext = config.allows_plaintext();
         let mut state = state
             .allowing(config.cors_origins)
             .trusting(config.trusted_proxies);
         state.tls = tls;
         state.has_own_certificate = has_own_certificate;
-        state.allows_plaintext = allows_plaintext;
         state.is_open_on_purpose = config.insecure || config.is_playground;
         let serving = http::serve(bound.http, state, routes, stopping.clone());
         servers.push(tokio::spawn(serving));

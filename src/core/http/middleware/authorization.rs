@@ -313,8 +313,8 @@ fn refused(refusal: Refusal) -> Problem {
             unauthorized(detail, CHALLENGE)
         }
         Refusal::NoToken { has_tokens: false } => {
-            let detail = "this node can be reached from the network, and the cluster has no access token yet: create the \
-                          first with `grapevine token bootstrap --data DIR` while the node is stopped, or on a member \
+            let detail = "this node can be reached from the network or has accepted JWTs, and the cluster has no access \
+                          token yet: create the first with `grapevine token bootstrap --data DIR` while the node is stopped, or on a member \
                           that listens on loopback only; or set `insecure` to let everybody in";
             unauthorized(detail, CHALLENGE)
         }

@@ -36,7 +36,10 @@ pub(crate) async fn observe(
     request.extensions_mut().insert(Arc::clone(&state));
 
     // A browser lets nobody accept a self-signed certificate for a host that has sent HSTS.
-    let sends_hsts = !state.has_own_certificate && request.extensions().get() == Some(&Encrypted);
+    // A program that mounts the API decides that for its own host.
+    let sends_hsts = state.tls.is_some()
+        && !state.has_own_certificate
+        && request.extensions().get() == Some(&Encrypted);
     let origin = state.allowed_origin(request.headers());
     let preflight = state
         .cors

@@ -132,17 +132,20 @@ impl Cors {
 /// `Origin` and `Host`.
 fn is_on_this_machine(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name)?.to_str().ok();
-    let is_local =
-        |host| host == "localhost" || ip_address(host).is_some_and(|address| address.is_loopback());
     text(ORIGIN).and_then(origin_host).is_some_and(is_local)
         && text(HOST).map(without_port).is_some_and(is_local)
+}
+
+/// Returns true for a host, without a port, that always stands for the client's own machine.
+pub(super) fn is_local(host: &str) -> bool {
+    host == "localhost" || ip_address(host).is_some_and(|address| address.is_loopback())
 }
 
 fn origin_host(origin: &str) -> Option<&str> {
     Some(without_port(origin.split_once("://")?.1))
 }
 
-fn without_port(authority: &str) -> &str {
+pub(super) fn without_port(authority: &str) -> &str {
     let before_digits = authority.trim_end_matches(|character: char| character.is_ascii_digit());
     before_digits.strip_suffix(':').unwrap_or(authority)
 }
