@@ -4,6 +4,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster } from "../../../../../clients/javascript/tests/cluster.js";
+import { startSharing } from "../../../../../clients/javascript/tests/sharing.js";
 import { barriers, startBrowser, visit } from "../browser.js";
 
 test("an admin sets a quota, blocks a user and purges a prefix", async (t) => {
@@ -35,6 +36,24 @@ test("an admin sets a quota, blocks a user and purges a prefix", async (t) => {
   await page.getByText("Deleted items: 1").waitFor();
   assert.deepEqual((await admin.kv.list()).items, []);
   assert.deepEqual(errors, []);
+});
+
+test("a purge names the shared folders, and asks again for them", async (t) => {
+  const [site, browser] = await Promise.all([startSharing(), startBrowser()]);
+  t.after(() => Promise.all([browser.close(), site.cluster.close()]));
+  const admin = site.admin();
+  await admin.maps.put("users/ann/boards/7", { members: { "sub:bob": "write" } });
+  const { page } = await visit(browser, `${site.cluster.urls[0]}/#/access`, { token: admin.token });
+  await page.getByRole("link", { name: "Users and quotas" }).click();
+  const dialog = page.getByRole("dialog");
+  for (const answer of ["Cancel", "Purge"]) {
+    await page.getByRole("row", { name: "users/ann/" }).getByRole("button", { name: "Purge" }).click();
+    await dialog.getByRole("button", { name: "Purge" }).click();
+    await dialog.getByText("users/ann/boards/7/").waitFor();
+    assert(await admin.maps.get("users/ann/boards/7"));
+    await dialog.getByRole("button", { name: answer }).click();
+  }
+  await page.getByText("Deleted items: 1").waitFor();
 });
 
 test("a stranger's picture cannot read the admin's token, even in a tab of its own", async (t) => {

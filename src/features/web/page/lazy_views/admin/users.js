@@ -31,9 +31,14 @@ function setQuota({ prefix, megabytes }) {
 /** @param {string} prefix */
 async function purge(prefix) {
   if (!(await ask(texts.confirmPurge(prefix), { help: texts.purgeHelp, yes: texts.purge, no: t.common.cancel }))) return;
-  /** @type {{ deleted: number }} */
-  const report = await grapevine.request("POST", `${PATH}/purge`, { json: { prefix }, timeoutMs: SCAN_TIMEOUT_MS });
-  notify(texts.purged(formatNumber(report.deleted)));
+  /** @type {(shared: boolean) => Promise<{ deleted: number } | undefined>} */
+  const request = (shared) =>
+    grapevine.request("POST", `${PATH}/purge`, { json: { prefix, shared }, timeoutMs: SCAN_TIMEOUT_MS });
+  const report = await request(false).catch(async (error) => {
+    if (error.field !== "shared") throw error;
+    if (await ask(texts.confirmShared, { help: error.message, yes: texts.purge, no: t.common.cancel })) return request(true);
+  });
+  if (report) notify(texts.purged(formatNumber(report.deleted)));
 }
 
 export default function Users() {
