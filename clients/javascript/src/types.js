@@ -194,8 +194,8 @@
 /** @typedef {Edit & EditDetails} PendingEdit */
 /**
  * @typedef {object} Refusal
- * @property {"rejected" | "over_quota" | "blocked" | "too_old" | "lost" | "gone" | "incomplete" |
- *   "deleted" | "missing" | "draft"} kind
+ * @property {"rejected" | "over_quota" | "blocked" | "too_old" | "lost" | "gone" | "behind" |
+ *   "incomplete" | "deleted" | "missing" | "draft"} kind
  * @property {string} reason A text for people.
  * @property {string} key The record that the reason is about. In a batch, it can be another one.
  * @property {{ path: string, reason: string }[]} errors Those of a schema.

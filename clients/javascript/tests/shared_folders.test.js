@@ -290,6 +290,38 @@ test("a share does not overtake the removal of private values", async (t) => {
   }
 });
 
+test("a share waits for a refused or replaced removal in its folder", async (t) => {
+  for (const isRefused of [true, false]) {
+    const [ann, bob] = [await new User(t, site.cluster).open(), new User(t, site.cluster)];
+    const cards = ann.copy.collection(ann.board());
+    await cards.create("1", { title: "Pump", pin: "private" });
+    await untilSynced(ann.copy);
+    const setQuota = (bytes) =>
+      site.admin().request("PUT", "/v1/admin/users/quota", { json: { prefix: `users/${ann.name}/`, bytes } });
+    if (isRefused) await setQuota(20_000);
+    ann.connect(0, "offline");
+    await update(cards, "1", { pin: null, title: isRefused ? "x".repeat(30_000) : "Pump" });
+    await ann.copy.share(ann.board(), bob.member, "read");
+    if (!isRefused) await update(cards, "1", { pin: "public" });
+    const seen = [];
+    const forward = ann.forward.bind(ann);
+    ann.forward = async (url, request) => {
+      const response = await forward(url, request);
+      if (url.pathname === "/v1/merge") seen.push((await bob.request("GET", `/v1/maps?prefix=${ann.board()}`)).text);
+      return response;
+    };
+    ann.connect();
+    await untilSynced(ann.copy);
+    if (isRefused) {
+      assert.deepEqual((await refusals(ann.copy)).sort(), ["behind", "over_quota"]);
+      await update(cards, "1", { title: "Short" });
+    }
+    await until(async () => (await ann.copy.pending()).length === 0, "the share is sent");
+    assert.doesNotMatch(seen.join(), /private/);
+    assert.match(seen.at(-1), /"title"/);
+  }
+});
+
 test("a revocation wins over a later write that has not seen it, until the owner shares again", async (t) => {
   const revocations = [
     (share) => share("none"),

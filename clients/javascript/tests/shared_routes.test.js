@@ -341,6 +341,57 @@ async function startWithGuard(t, guard) {
   return { cluster, node, admin };
 }
 
+for (const layout of [[], ["--replication-factor=2"]])
+  test(`an edit that waits for its version gets nothing after its share has ended ${layout}`, async (t) => {
+    const waitMs = 3_000;
+    const { cluster, admin } = await startSharing(`--token-wait-ms=${waitMs}`, ...layout);
+    t.after(() => cluster.close());
+    // It names one write of a replica that does not exist.
+    const version = Buffer.from([4, 1, 9, 9, 9, 9, 9, 9, 1, 0, 0, 0, 0]).toString("base64url");
+    const isUnderWay = async () => /_under_way 2$/m.test(await (await admin().request("GET", "/metrics")).text());
+    await until(
+      async () => {
+        const [ann, bob] = [new User(t, cluster), new User(t, cluster)];
+        const share = async (role) => {
+          await admin().maps.patch(ann.board().slice(0, -1), { members: { [bob.member]: role } });
+          await cluster.heal();
+        };
+        const key = `${ann.board()}1`;
+        await admin().maps.put(key, { text: "old" });
+        await share("write");
+        const start = performance.now();
+        const merging = bob.request("POST", "/v1/merge", {
+          now: Date.now(),
+          edits: [{ ...edit(key, { text: "late" }), version }],
+        });
+        await until(async () => performance.now() - start > waitMs || isUnderWay(), "the request waits");
+        await share("none");
+        // On a busy machine, the wait may have ended before the revocation.
+        if (performance.now() - start > waitMs) return false;
+        const { status, text } = await merging;
+        assert(status === 503 || text.includes("does not allow"), text);
+        await cluster.heal();
+        assert.equal((await admin().maps.get(key)).text, "old");
+        return true;
+      },
+      "a revocation arrives during the wait",
+      120,
+    );
+  });
+
+test("a node that has accepted JWTs stays closed without their settings", async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.close());
+  const [node] = cluster.nodes;
+  const statuses = [];
+  for (const settings of [[], [...(await trustLogin(temporaryPath())), "--jwt-write=users/{sub}/"], [], ["--insecure"]]) {
+    await node.kill();
+    await node.start(settings);
+    statuses.push((await fetch(`${node.url}/v1/maps`)).status);
+  }
+  assert.deepEqual(statuses, [200, 401, 401, 200]);
+});
+
 test("a leaf whose scope lacks the guard responds with 503, and no denial", async (t) => {
   const { cluster, admin } = await startWithGuard(t, { members: { "sub:bob": "read" } });
   const { invitation } = await admin.cluster.invite({ kind: "leaf", read: ["users/ann/boards/7/"], write: ["shops/{name}/"] });

@@ -24,7 +24,8 @@ export async function startSharing(...settings) {
   const { token } = await new Grapevine({ nodes: cluster.urls[0] }).tokens.createFirst();
   cluster.headers = { Authorization: `Bearer ${token}` };
   await cluster.heal();
-  await cluster.restart("--token-wait-ms=50", ...login, ...sharing, ...settings);
+  const wait = settings.some((setting) => setting.startsWith("--token-wait-ms")) ? [] : ["--token-wait-ms=50"];
+  await cluster.restart(...wait, ...login, ...sharing, ...settings);
   const admin = (node = 0) => new Grapevine({ nodes: cluster.urls[node], token });
   return { cluster, admin };
 }

@@ -82,7 +82,7 @@ pub use read::{
 pub use recovery::{Comparison, RecoverCommand};
 pub use request::{
     audit::{AuditEntry, Auditor},
-    caller::{Caller, author},
+    caller::{Caller, UsedShares, author},
     clients::Clients,
     limits::ClientLimits,
     long_read::{LongReads, begin_remote_read, replica_read},

@@ -24,7 +24,10 @@ use grapevine_data::{
     run_all, try_map,
 };
 use grapevine_model::{Condition, EntityId, FeatureName, PartitionSet};
-use grapevine_requests::{LocalNode, Preparation, Quotas, Routes, ServiceCall, writes_to_confirm};
+use grapevine_requests::{
+    LocalNode, Preparation, Quotas, Routes, ServiceCall, check_shares_in, retry_edits,
+    writes_to_confirm,
+};
 use grapevine_store::{BatchWriter, RequiredWrites, Rows, Snapshot, StoreError, WriteMode};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
@@ -204,9 +207,7 @@ impl WriteServer {
         writes: Vec<Write>,
     ) -> Result<WriteResponse, ServiceError> {
         let partitions: PartitionSet = writes.iter().map(|write| write.id.partition()).collect();
-        let needs = options.needs.within(partitions);
-        self.reads
-            .wait_for_required(&caller, partitions, &needs)
+        self.wait_for_client(&caller, partitions, &options.needs, &writes)
             .await?;
         if options.is_read {
             return self.read(&options, caller, partitions, writes);
@@ -249,6 +250,44 @@ impl WriteServer {
         Ok(response)
     }
 
+    /// Waits for the writes that the client has seen: those of its session, and for a while those
+    /// of its versions. The client can invent them, so its shares may end meanwhile.
+    async fn wait_for_client(
+        &self,
+        caller: &Caller,
+        partitions: PartitionSet,
+        needs: &RequiredWrites,
+        writes: &[Write],
+    ) -> Result<(), ServiceError> {
+        let needs = needs.within(partitions);
+        let lacking =
+            |snapshot: &Snapshot| writes.iter().map(|write| write.lacking(snapshot)).sum();
+        let must_check = !caller.shares.folders.is_empty() && {
+            let snapshot = self.local.store.snapshot();
+            needs.lacking(&snapshot) > 0 || lacking(&snapshot) > 0
+        };
+        self.reads
+            .wait_for_required(caller, partitions, &needs)
+            .await?;
+        let _not_here = self.reads.sessions.wait_until(caller, lacking).await;
+        if !must_check {
+            return Ok(());
+        }
+        let no_needs = RequiredWrites::default();
+        let rows = ClusterRows::new(self.reads.clone(), self.router.clone(), no_needs);
+        match Box::pin(check_shares_in(&DataView::Cluster(Arc::new(rows)), caller)).await {
+            Err(error)
+                if writes
+                    .iter()
+                    .flat_map(Write::parts)
+                    .any(Write::is_client_edit) =>
+            {
+                Err(retry_edits(&error))
+            }
+            result => result,
+        }
+    }
+
     fn read(
         &self,
         options: &WriteOptions,
@@ -286,9 +325,6 @@ impl WriteServer {
         caller: &Caller,
         writes: Vec<Write>,
     ) -> Result<WriteList, ServiceError> {
-        let lacking =
-            |snapshot: &Snapshot| writes.iter().map(|write| write.lacking(snapshot)).sum();
-        let _not_here = self.reads.sessions.wait_until(caller, lacking).await;
         let mut writes: WriteList = writes.into_iter().map(Ok).collect();
         self.preparation.order(caller, &mut writes).await?;
         let mut own_by_entity = BTreeMap::new();

@@ -12,8 +12,18 @@ use grapevine_config::AuditLog;
 use grapevine_model::{Grant, GrantDraft, GrantId, Right, Role, Scope, SharedFolder};
 use grapevine_store::WriteMode;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
+use serde::{Deserialize, Serialize};
 
 use crate::{Auditor, ClientLimits, Clients, LongReads, Rights, ServiceError, WriteTracker};
+
+/// The shares that a request uses. A node checks them again after each wait.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct UsedShares {
+    /// Each folder, with the role that the request needs there.
+    pub folders: Vec<(SharedFolder, Role)>,
+    /// The names by which a guard can list the user. A replica does not get the JWT.
+    pub names: Vec<String>,
+}
 
 /// A client that was admitted. Every operation of the service checks its [`Self::rights`].
 #[derive(Clone)]
@@ -22,8 +32,8 @@ pub struct Caller {
     pub principal: Principal,
     /// The grant of `principal`, with the shared folders that this request has named.
     pub(super) extended_grant: Option<Arc<Grant>>,
-    /// The folders among these, each with the role that the request uses there.
-    pub shares: Vec<(SharedFolder, Role)>,
+    /// The shares among these rights.
+    pub shares: UsedShares,
     pub(crate) source: RequestSource,
     /// The rate, the shares and the turns of a user; `None` for any other client.
     pub account: Option<Arc<Account>>,
@@ -52,7 +62,7 @@ impl Caller {
             connection: None,
             principal,
             extended_grant: None,
-            shares: Vec::new(),
+            shares: UsedShares::default(),
             source,
             guard: clients.guard.clone(),
             long_reads: clients.long_reads.clone(),

@@ -7,6 +7,7 @@
 use core::fmt;
 
 use grapevine_crdt::raw::{Entity, LazyOrMap};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
@@ -143,7 +144,7 @@ impl SharedFolders {
 }
 
 /// One folder that its owner can share. It need not exist.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SharedFolder {
     /// It ends with a slash.
     pub prefix: String,

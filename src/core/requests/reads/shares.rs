@@ -31,11 +31,13 @@ impl Reads {
             let guard = Box::pin(read_guard(&view, caller, &folder)).await?;
             if let Some(given) = role_in(caller, &guard) {
                 rights.extend(folder.rights(given));
-                caller.shares.push((folder, given.min(role)));
+                caller.shares.folders.push((folder, given.min(role)));
             }
             // The request ends its turn only when it waits, and it can name 1,000 large guards.
             tokio::task::yield_now().await;
         }
+        let member = caller.principal.possible_member();
+        caller.shares.names = member.map_or_default(|user| user.member_names().to_vec());
         caller.add_rights(rights);
         Ok(())
     }
@@ -47,23 +49,33 @@ pub(crate) async fn check_shares(
     replicas: &dyn Replicas,
     caller: &Caller,
 ) -> Result<(), ServiceError> {
-    if caller.shares.is_empty() {
+    if caller.shares.folders.is_empty() {
         return Ok(());
     }
+    let view = replicas.view(&RequiredWrites::default())?;
     // Few requests use a share, so the future of the others stays small.
-    Box::pin(async move {
-        let view = replicas.view(&RequiredWrites::default())?;
-        for (folder, role) in &caller.shares {
-            let guard = read_guard(&view, caller, folder).await?;
-            if role_in(caller, &guard) < Some(*role) {
-                let detail = format!("the share of {} has ended", folder.prefix);
-                return Err(caller.audit().refuse(None, detail));
-            }
-            tokio::task::yield_now().await;
+    Box::pin(check_shares_in(&view, caller)).await
+}
+
+/// Refuses a request if the guards in `view` no longer give a share that it uses.
+pub async fn check_shares_in(view: &DataView, caller: &Caller) -> Result<(), ServiceError> {
+    for (folder, role) in &caller.shares.folders {
+        let guard = read_guard(view, caller, folder).await?;
+        let members = FolderMembers::read(&guard, caller.clock.unix_ms());
+        if members.role_of(&caller.shares.names) < Some(*role) {
+            let detail = format!("the share of {} has ended", folder.prefix);
+            return Err(caller.audit().refuse(None, detail));
         }
-        Ok(())
-    })
-    .await
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+/// Returns the error for offline edits whose share has ended while they waited. Only the edits of
+/// that folder are to be refused, which the next try does.
+#[must_use]
+pub fn retry_edits(error: &ServiceError) -> ServiceError {
+    ServiceError::Unavailable(format!("{error}; try again"))
 }
 
 /// Returns the guard of `folder`, which is empty if it does not exist. An error is no denial.

@@ -26,7 +26,10 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::offline::queue::{EditTarget, UnitQueue};
-use crate::{LocalNode, PendingWrites, Session, Sessions, Writes, reads::shares::check_shares};
+use crate::{
+    LocalNode, PendingWrites, Session, Sessions, Writes,
+    reads::shares::{check_shares, retry_edits},
+};
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
 /// milliseconds.
@@ -135,10 +138,9 @@ impl OfflineEdits {
         let missing =
             |snapshot: &Snapshot| awaited.iter().map(|edit| lacking(edit, snapshot)).sum();
         pending.replicas.wait_for_versions(caller, &missing).await;
-        // Only the edits of that folder are to be refused, which the next try does.
         check_shares(pending.replicas, caller)
             .await
-            .map_err(|error| ServiceError::Unavailable(format!("{error}; try again")))?;
+            .map_err(|error| retry_edits(&error))?;
         let window = OfflineWindow::now(&self.local)?;
         let mut queue = UnitQueue::default();
         let mut own = BTreeMap::new();
@@ -304,10 +306,7 @@ fn has_read_unclaimed(edit: &OfflineEdit, snapshot: &Snapshot) -> bool {
     let Ok(Some(entity)) = snapshot.entity(&edit.target) else {
         return false;
     };
-    let last_dots = entity.last_dots();
-    let mut stored = partition.vector.clone();
-    stored.join(&last_dots.iter().map(|dot| (dot.replica, dot.seq)).collect());
-    edit.version.lacking(&stored) == 0
+    !edit.lacks_read_writes(&entity, &partition.vector)
 }
 
 /// Counts the writes that the client had read before `edit` and that this node does not have yet.

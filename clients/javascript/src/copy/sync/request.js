@@ -6,7 +6,7 @@
 // B. Both change the board, so all four edits are linked.
 
 import { formatJson } from "../../util.js";
-import { editsOf, entityOf, indexRange } from "../database.js";
+import { editsOf, entityOf, indexRange, prefixRange } from "../database.js";
 import { editIds, requestForm } from "../edits.js";
 import { grantsRole } from "../members.js";
 import { changeKey, groupBy, isCount, judgesResult, MAX_EDITS } from "../queue.js";
@@ -20,6 +20,8 @@ const DUE = { index: "state", from: "sent" };
 const isDue = (/** @type {PendingEdit} */ { state }) => state >= DUE.from;
 /** A node may have an edit that was sent, so holding it back would protect nothing. */
 const isNewGrant = (/** @type {PendingEdit} */ edit) => edit.state !== "sent" && grantsRole(edit);
+/** The collections in which an edit can remove something from a shared folder. */
+const FOLDER_COLLECTIONS = ["maps", "kv", "sets"];
 /** A request adds up to this many bytes to each edit: `group`, `follows` and `first_sent`. */
 const OVERHEAD_BYTES = 130;
 
@@ -54,12 +56,14 @@ export function fitting(groups, maxBytes, maxCount = MAX_EDITS) {
  * Marks the edits of the next request as sent, and returns them with their groups.
  *
  * `rests` has the linked edits that a second try could not take along, by the `seq` of the last
- * one that it has. If the node refuses that too, they share the refusal.
+ * one that it has. If the node refuses that too, they share the refusal. If `held` has results,
+ * there is no request, and they stand for its response.
  * @param {Record<string, Table>} tables
  * @param {number} lineBytes The size of a request that suits the line.
  * @param {number} maxBytes The size that a node accepts.
  */
-export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
+export async function takeRequest(tables, lineBytes, maxBytes) {
+  const { edits: queue, meta } = tables;
   /** @type {Map<number, PendingEdit[]>} */
   const rests = new Map();
   // A revocation passes a backlog, because it cannot wait for it.
@@ -68,6 +72,8 @@ export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
   const isUrgent = (/** @type {PendingEdit[]} */ linked) => !linked.some(isNewGrant);
   const urgent = revocations.length ? (await readLinked(queue, revocations)).filter(isUrgent) : [];
   const next = urgent.length ? urgent : await readNext(queue, lineBytes);
+  const held = await heldGrants(tables, next);
+  if (held.length) return { edits: [], rests, held };
   const groups = next.map((linked) => {
     const group = firstGroup(linked, lineBytes, maxBytes);
     if (linked[0].refusal) rests.set(group[group.length - 1].seq, linked.slice(group.length));
@@ -95,32 +101,69 @@ export async function takeRequest({ edits: queue, meta }, lineBytes, maxBytes) {
     const groupId = sent.length > 1 ? sent[0].id : undefined;
     edits.push(...sent.map((edit) => ({ ...edit, group: groupId })));
   }
-  return { edits, rests };
+  return { edits, rests, held };
 }
 
 /**
  * Returns the linked edits that are next. Those that give a role wait for all earlier edits, which
- * may remove what the new member must not see.
+ * may remove what the new member must not see. They also wait for the later edits in their folder,
+ * because such a save can have replaced a removal.
  * @param {Table} queue
  * @param {number} lineBytes
  */
 async function readNext(queue, lineBytes) {
   const all = await readLinked(queue, await readDue(queue, lineBytes));
-  const [granting, others] = [true, false].map((grants) =>
-    all.filter((linked) => linked.some(isNewGrant) === grants),
-  );
-  if (granting.length === 0) return all;
-  const grantSeq = Math.max(
-    ...granting
-      .flat()
-      .filter(isNewGrant)
-      .map(({ seq }) => seq),
-  );
+  const grants = all.flat().filter(isNewGrant);
+  if (grants.length === 0) return all;
+  const isPlain = (/** @type {PendingEdit[]} */ linked) => !linked.some(isNewGrant);
+  const grantSeq = Math.max(...grants.map(({ seq }) => seq));
   const isEarlier = (/** @type {PendingEdit} */ { seq }) => seq < grantSeq;
+  const others = all.filter(isPlain);
   if (others.flat().some(isEarlier)) return others;
   // An update of a text waits for the next keystrokes.
   const delayed = (await queue.list(indexRange("state", "delayed"), MAX_EDITS)).filter(isEarlier);
-  return delayed.length ? readLinked(queue, delayed) : all;
+  const inFolders = (await folderEdits(queue, grants)).filter(
+    (edit) => isDue(edit) || edit.state === "delayed",
+  );
+  const awaited = [...delayed, ...inFolders];
+  const first = awaited.length ? (await readLinked(queue, awaited)).filter(isPlain) : [];
+  return first.length ? first : all;
+}
+
+/** Returns the first edits in the folders of some guards. @param {Table} queue @param {PendingEdit[]} guards @returns {Promise<PendingEdit[]>} */
+async function folderEdits(queue, guards) {
+  const reads = [...new Set(guards.map(({ key }) => `${key}/`))].flatMap((folder) =>
+    FOLDER_COLLECTIONS.map((collection) =>
+      queue.list({ ...prefixRange(collection, folder), index: "entity" }, MAX_EDITS),
+    ),
+  );
+  return (await Promise.all(reads)).flat();
+}
+
+/**
+ * Refuses the edits that give a role while an edit in their folder is refused, or is an old repeat.
+ * @param {Record<string, Table>} tables
+ * @param {PendingEdit[][]} next
+ * @returns {Promise<import("./results.js").EditResult[]>}
+ */
+async function heldGrants({ edits: queue, setAside }, next) {
+  const grants = next.flat().filter(isNewGrant);
+  if (grants.length === 0) return [];
+  const nextSeqs = new Set(next.flat().map(({ seq }) => seq));
+  /** @type {PendingEdit[]} */
+  const stuck = [
+    ...(await folderEdits(queue, grants)).filter(
+      ({ refusal, seq }) => refusal && !nextSeqs.has(seq),
+    ),
+    ...(await setAside.list()).flatMap(({ edit }) => (edit.heldBy ? edit : [])),
+  ];
+  return next.flatMap((linked) => {
+    const folders = linked.filter(isNewGrant).map(({ key }) => `${key}/`);
+    const cause = stuck.find(({ key }) => folders.some((folder) => key.startsWith(folder)));
+    if (!cause) return [];
+    const why = `the change of ${cause.key} must arrive first: correct or discard it`;
+    return linked.map((edit) => ({ edit, result: { status: "behind", why } }));
+  });
 }
 
 /**

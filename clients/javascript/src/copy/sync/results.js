@@ -30,6 +30,8 @@ const FINAL_REASONS = {
   lost: "somebody has stored a later value",
   gone: "the contact or the key-value does not exist any more",
 };
+/** For the results without a `why`. @type {Record<string, string>} */
+const REASONS = { ...FINAL_REASONS, behind: "the node has not received what this edit removes" };
 
 /** @param {PendingEdit} retained */
 export const isExpired = ({ at, first_sent = Date.parse(at) }) =>
@@ -40,7 +42,7 @@ export const isExpired = ({ at, first_sent = Date.parse(at) }) =>
  * @param {PendingEdit[]} group The edits that the node has judged together.
  * @returns {Refusal}
  */
-function refusalOf({ status, why = FINAL_REASONS[status] ?? status, errors = [] }, group) {
+function refusalOf({ status, why = REASONS[status] ?? status, errors = [] }, group) {
   const [prefix = "", number = 1] = /^edit (\d+) of the group: /.exec(why) ?? [];
   return {
     kind: /** @type {Refusal["kind"]} */ (status),

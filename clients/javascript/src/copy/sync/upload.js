@@ -27,6 +27,7 @@ const MAX_SILENCE_MS = 10_000;
 const MIN_PAUSE_MS = 2_000;
 const MAX_PAUSE_MS = 600_000;
 const RETRY_BYTES_PER_MS = 20;
+const TABLES = ["entities", "edits", "counts", "meta", "setAside"];
 
 export class Uploader {
   #client;
@@ -152,13 +153,17 @@ export class Uploader {
 
   /** Makes one request, unless no edit is due. @returns {Promise<EditResult[] | undefined>} */
   async #send() {
-    const { request, rests, recent } = await this.#database.write(
-      ["edits", "meta"],
-      async (tables) => {
-        const { edits, rests } = await takeRequest(tables, this.#size.bytes, this.#maxEditBytes);
-        return { request: edits, rests, recent: edits.length ? await readRecent(tables.meta) : [] };
-      },
-    );
+    const { request, rests, recent, held } = await this.#database.write(TABLES, async (tables) => {
+      const { edits, rests, held } = await takeRequest(
+        tables,
+        this.#size.bytes,
+        this.#maxEditBytes,
+      );
+      if (held.length) await storeResults(tables, held);
+      const recent = edits.length ? await readRecent(tables.meta) : [];
+      return { request: edits, rests, recent, held };
+    });
+    if (held.length) return held;
     if (request.length === 0) return undefined;
     /** @type {Result[]} */
     let responses;
@@ -186,9 +191,7 @@ export class Uploader {
       const rest = (!isMerged(result) && rests.get(edit.seq)) || [];
       return [edit, ...rest].map((edit) => ({ edit, result }));
     });
-    await this.#database.write(["entities", "edits", "counts", "meta", "setAside"], (tables) =>
-      storeResults(tables, results),
-    );
+    await this.#database.write(TABLES, (tables) => storeResults(tables, results));
     const refused = request.filter((_, index) => !isMerged(responses[index]));
     if (refused.length) {
       const now = performance.now();
