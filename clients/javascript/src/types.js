@@ -167,7 +167,7 @@
  * @property {string} [content_type]
  */
 /**
- * @typedef {object} EditDetails What a copy adds to an edit. The first nine go to a node.
+ * @typedef {object} EditDetails What a copy adds to an edit. The first eight go to a node.
  * @property {string} id
  * @property {string} at
  * @property {number} [first_sent] The time of the first request that may have brought it to a node.
@@ -176,8 +176,8 @@
  * @property {string[][]} [creates]
  * @property {number} [not_after]
  * @property {string} [own_since]
- * @property {string} [group]
  * @property {number} seq Its position in the queue.
+ * @property {string} [batch] Is equal for the edits of one call of `batch`.
  * @property {number} [firstSeq] The `seq` of the record's first edit with this version.
  * @property {"delayed" | "waiting" | "sent" | "refused" | "failed"} state A `sent` edit has no
  *   response yet. The copy repeats a `refused` edit by itself, but not a `failed` one.
@@ -192,6 +192,8 @@
  * @property {number} [mergedMs] When a node has stored it.
  */
 /** @typedef {Edit & EditDetails} PendingEdit */
+/** @typedef {PendingEdit & { group?: string }} SentEdit A node stores a `group` whole or not at all. */
+/** @typedef {Edit & Pick<EditDetails, "id" | "at" | "first_sent" | "version" | "seq">} RetainedEdit */
 /**
  * @typedef {object} Refusal
  * @property {"rejected" | "over_quota" | "blocked" | "too_old" | "lost" | "gone" | "behind" |
@@ -222,7 +224,6 @@
  *   one that the person has not seen. The oldest version is first.
  * @property {string} [ownSince] The value may lack the copy's own edits before the one with this id.
  */
-/** @typedef {{ collection: string, key: string, value: unknown, round?: number }} StoredEntity */
 /**
  * @template {string} C
  * @typedef {C extends "maps" ? MapEntry : C extends "contacts" ? Contact :

@@ -294,13 +294,13 @@ const ACTIONS = {
       const pending = await device.copy.pending();
       const change = history.choose(pending.filter(({ refusal }) => refusal));
       if (!change) return;
-      const groups = change.edits.flatMap(({ group }) => group ?? []);
+      const batches = change.edits.flatMap(({ batch }) => batch ?? []);
       const keys = [];
       // A record that is set aside is only a copy. The values of other people must stay conflicts.
       if (change.state === "set_aside")
         history.end(valuesIn(change).filter((value) => history.typed.get(value)?.device === device));
       for (const edit of change.state === "set_aside" ? [] : pending.flatMap(({ edits }) => edits)) {
-        if (!change.edits.includes(edit) && !groups.includes(edit.group ?? "")) continue;
+        if (!change.edits.includes(edit) && !batches.includes(edit.batch ?? "")) continue;
         history.end(edit);
         keys.push(edit.key);
         history.counts = history.counts.map((isDiscarded, index) => isDiscarded || digitsOf(edit.by ?? 0)[index] > 0);

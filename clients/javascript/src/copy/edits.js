@@ -4,7 +4,7 @@ import { exactInteger, readJson, uuid, writeJson } from "../util.js";
 import { hasMembers, isObject, literal, memberOf, mergeMembers } from "./merge_patch.js";
 import { withPending } from "./versions.js";
 
-/** @import { Edit, Fields, PendingEdit } from "../types.js" */
+/** @import { Edit, Fields, PendingEdit, SentEdit } from "../types.js" */
 
 /** @param {any} value */
 const isText = (value) => typeof value === "string";
@@ -64,10 +64,10 @@ const EMPTY_CONTACT = {
   },
 };
 
-/** Leaves out the properties that only the copy needs. @param {PendingEdit} stored */
+/** Leaves out the properties that only the copy needs. @param {Edit & Partial<SentEdit>} stored */
 export function requestForm(stored) {
   const { seq, firstSeq, state, refusal, mayHaveArrived, mergedMs, heldBy, ...rest } = stored;
-  const { name, needsRow, isNew, buildsOn, members, ...edit } = rest;
+  const { name, needsRow, isNew, buildsOn, members, batch, ...edit } = rest;
   return edit;
 }
 
@@ -90,7 +90,7 @@ export function checkEdit(given) {
   return edit;
 }
 
-/** Returns the function that makes the ids of edits in one transaction. @param {import("./storage/interface.js").Table<string>} meta */
+/** Returns the function that makes the ids of edits in one transaction. @param {import("./database.js").Meta} meta */
 export async function editIds(meta) {
   let last = await meta.get("lastEdit");
   return () => {

@@ -7,7 +7,7 @@ import { writersAhead } from "./clocks.js";
 import { editsOf } from "./database.js";
 import { editIds } from "./edits.js";
 
-/** @import { Table } from "./database.js" */
+/** @import { Tables } from "./database.js" */
 /** @import { Change, PendingEdit } from "../types.js" */
 
 /** Only these collections keep a value that loses. @param {{ collection: string }} id */
@@ -15,7 +15,7 @@ const hasConflicts = ({ collection }) => collection === "maps" || collection ===
 
 /**
  * Notes that the node has refused the repeat of merged edits, so it may lack them.
- * @param {Table} entities
+ * @param {Tables["entities"]} entities
  * @param {PendingEdit[]} edits
  */
 export async function noteMissing(entities, edits) {
@@ -29,7 +29,7 @@ export async function noteMissing(entities, edits) {
 
 /**
  * Notes that the rows of merged edits may not show them.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {PendingEdit[]} edits
  */
 export async function noteUnshown(tables, edits) {
@@ -43,7 +43,7 @@ export async function noteUnshown(tables, edits) {
 
 /**
  * Returns the id from which on the screen shows all own edits of a record: those in the queue.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {{ collection: string, key: string }} id
  * @returns {Promise<string>}
  */
@@ -54,7 +54,7 @@ async function firstShown({ edits, meta }, id) {
 
 /**
  * Adds `ownSince` to the values that may hide an own edit, or whose rows have hidden one before.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {Change[]} changes
  * @param {any[]} rows The stored row of each change.
  */

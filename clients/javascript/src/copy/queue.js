@@ -1,13 +1,15 @@
 // The queue has the *edits* that no node has stored yet. Those of one record are its *change*.
-// The edits of one `batch` have the same `group`.
+// The edits of one `batch` have the same `batch`.
 
 import { editsOf, entityOf } from "./database.js";
 
-/** @import { Table } from "./database.js" */
+/** @import { EditQueue, Meta } from "./database.js" */
 /** @import { Edit, PendingChange, PendingEdit, PendingStatus, Refusal, SetAside } from "../types.js" */
 
 /** Maximum number of edits in a request, and so in a batch. */
 export const MAX_EDITS = 1_000;
+/** Merged edits are retained for this time. */
+const MAX_RECENT_MS = 86_400_000;
 const SET_ASIDE_REASONS = {
   deleted: "somebody has deleted the record",
   missing: "the nodes lack this record or its deletion, or have an older record",
@@ -50,7 +52,7 @@ export function statusOf(edits) {
   return refusal ? { state: "refused", refusal } : { state: "waiting" };
 }
 
-/** Returns the edits of the same entity, the oldest first. @param {Table} queue @param {Edit} edit @returns {Promise<PendingEdit[]>} */
+/** Returns the edits of the same entity, the oldest first. @param {EditQueue} queue @param {Edit} edit @returns {Promise<PendingEdit[]>} */
 export async function entityEdits(queue, edit) {
   // All members of a set have the same key.
   return (await editsOf(queue, edit)).filter((other) => entityOf(other) === entityOf(edit));
@@ -76,4 +78,10 @@ export function setAsideChanges(rows) {
     const edits = change.map(({ seq, edit }) => ({ ...edit, seq }));
     return { collection, key, state: "set_aside", refusal: edit.refusal ?? own, edits };
   });
+}
+
+/** Returns the last merged edits, the oldest first. @param {Meta} meta */
+export async function readRecent(meta) {
+  const oldestMs = Date.now() - MAX_RECENT_MS;
+  return ((await meta.get("recent")) ?? []).filter(({ mergedMs = 0 }) => mergedMs > oldestMs);
 }

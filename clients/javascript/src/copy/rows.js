@@ -4,7 +4,7 @@
 
 import { memberOf } from "./merge_patch.js";
 
-/** @import { Table } from "./storage/interface.js" */
+/** @import { Meta, Row, Tables } from "./database.js" */
 
 /**
  * @typedef {object} Index
@@ -43,15 +43,15 @@ export function termOf({ prefix, path }, value) {
   return [...start, typeof value === "object" ? 0 : Number(value) || 0];
 }
 
-/** @param {Table<unknown>} meta */
+/** @param {Meta} meta */
 export async function readIndexes(meta) {
-  return /** @type {Index[]} */ ((await meta.get("indexes")) ?? []);
+  return (await meta.get("indexes")) ?? [];
 }
 
 /**
  * Returns the function that puts a row in this transaction. No row may be put without it.
- * @param {Record<string, Table<unknown>>} tables
- * @returns {Promise<(row: { key: string } & Record<string, unknown>) => void>}
+ * @param {Pick<Tables, "entities" | "meta">} tables
+ * @returns {Promise<(row: Row) => void>}
  */
 export async function rowWriter({ entities, meta }) {
   const stored = await readIndexes(meta);

@@ -15,7 +15,7 @@ const MAX_FILTERS = 20;
 /**
  * Calls `sync` until `signal` is aborted. Returns a function that asks for a call soon.
  * @param {Grapevine} client
- * @param {import("./progress.js").Scope[]} scopes
+ * @param {import("./scopes.js").Scope[]} scopes
  * @param {() => Promise<boolean>} sync Returns false if it must run again after a pause.
  * @param {AbortSignal} signal
  */

@@ -1,51 +1,25 @@
 // One database that follows the cluster. It knows no users: see `app/local_copy.js`.
 
-import { GrapevineError } from "../error.js";
-import { throwIfAborted } from "../platform.js";
 import { sleep, uuid } from "../util.js";
-import {
-  editsOf,
-  MEMBER_SEPARATOR,
-  prefixRange,
-  rangeOf,
-  rowKey,
-  withMembers,
-} from "./database.js";
-import { applyEdits, checkEdit } from "./edits.js";
-import { deferredKeys, readProgress } from "./progress.js";
-import { changesOf, groupBy, isMerged, setAsideChanges, statusOf } from "./queue.js";
+import { editsOf, FORMAT } from "./database.js";
+import { checkEdit } from "./edits.js";
+import { changesOf, isMerged, setAsideChanges } from "./queue.js";
+import { readEntities } from "./reads.js";
 import { rowWriter } from "./rows.js";
-import { runSyncLoop } from "./sync_loop.js";
+import { COLLECTIONS, FULL_ACCESS, scopesOf } from "./scopes.js";
+import { initialState, needsPolling, readState } from "./state.js";
+import { Synchronizer } from "./synchronizer.js";
 import { pathsOf } from "./versions.js";
 
 /** @import { CopyFilter } from "./app/copy_filter.js" */
 /** @import { FolderContext, Folders } from "./app/folders.js" */
-/** @import { Database } from "./database.js" */
+/** @import { Database, Row, Tables } from "./database.js" */
 /** @import { Grapevine } from "../grapevine.js" */
-/** @import { CopyChange, CopyOptions, CopyState, CopyValue, Edit } from "../types.js" */
-/** @import { PendingChange, PendingEdit, PendingStatus, ReadValue, Refusal } from "../types.js" */
+/** @import { CopyChange, CopyOptions, CopyState, Edit } from "../types.js" */
+/** @import { PendingChange, ReadValue, Refusal } from "../types.js" */
 
-/**
- * @typedef {object} Access The rights of the access token.
- * @property {string} id Differs if the readable keys differ. Empty if all are readable.
- * @property {(collection: string, key: string) => boolean} allows
- * @property {(collection: string) => { prefixes: string[], keys: string[] }} rangesIn What it reads.
- * @property {() => Promise<void>} verify Runs before each synchronization.
- */
-
-/**
- * @typedef {(tables: Record<string, import("./storage/interface.js").Table<unknown>>,
- *   waiting: Promise<PendingEdit[]>) => Promise<unknown[]>} RowReader
- */
-
-/**
- * @typedef {object} SideWrite More writes in the transaction of an edit.
- * @property {string[]} tables
- * @property {(tables: Record<string, import("./database.js").Table>) => unknown} run
- */
-
-/** @typedef {() => Promise<typeof import("./sync/index.js")>} LoadSync */
-/** @typedef {CopyOptions & { loadSync: LoadSync, filter?: CopyFilter,
+/** @typedef {{ tables: string[], run: (tables: Tables) => unknown }} SideWrite More writes in the transaction of an edit. */
+/** @typedef {CopyOptions & { loadSync: import("./synchronizer.js").LoadSync, filter?: CopyFilter,
  * createFolders?: (context: FolderContext) => Folders }} StoreOptions */
 
 /** Maximum number of edits that wait or were refused. None is dropped: new ones are refused. */
@@ -54,105 +28,61 @@ const MAX_UNSENT_EDITS = 100_000;
 const MAX_EDIT_BYTES = 8 * 1_024 * 1_024;
 /** Another tab has this time to send its own edits. */
 const TAKEOVER_MS = 3_000;
-export const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
-/** @type {Access} */
-export const FULL_ACCESS = {
-  id: "",
-  allows: () => true,
-  rangesIn: () => ({ prefixes: [""], keys: [] }),
-  verify: async () => {},
-};
 
 /** The data and the edits behind a `LocalCopy`, which describes the events and the methods. */
 export class SyncedStore extends EventTarget {
-  #client;
   #database;
   #collections;
   #scopes;
   #access;
-  #downloadAfter;
-  #startDownloads = () => {};
-  /** True if the last synchronization has failed, and no page has arrived since. */
-  #hasFailed = false;
   #maxEditBytes;
   #loadSync;
-  /** @type {import("./sync/upload.js").Uploader | undefined} */
-  #uploader;
+  #synchronizer;
   /** Ends the synchronization. */
   #stopping = new AbortController();
   #isClosed = false;
-  /** @type {Promise<void> | undefined} */
-  #running;
-  /**
-   * The next synchronization. It begins when the running one has ended.
-   * @type {Promise<void> | undefined}
-   */
-  #queued;
-  /** @type {Promise<void> | undefined} */
-  #delay;
   /** @type {Promise<boolean> | undefined} */
   #persistence;
-  #syncSoon = () => {};
   /** @type {Promise<void> | undefined} */
   #takeover;
-  /** @type {CopyState} */
-  state = {
-    isOnline: true,
-    isBehind: false,
-    deferred: 0,
-    tooLarge: [],
-    complete: [],
-    partial: [],
-    waiting: 0,
-    refused: 0,
-    setAside: 0,
-    waitingFiles: 0,
-    failedFiles: 0,
-    folders: {},
-  };
+  state = initialState();
 
   /** @param {Grapevine} client @param {Database} database @param {StoreOptions} options */
   constructor(client, database, options, access = FULL_ACCESS) {
     super();
-    const { collections = COLLECTIONS, prefix = "", maxEntities = Infinity } = options;
-    const prefixes = [...new Set([prefix].flat())].filter(
-      (one, _, all) => !all.some((other) => one !== other && one.startsWith(other)),
-    );
-    this.#client = client;
     this.#database = database;
     this.#maxEditBytes = options.maxEditBytes ?? MAX_EDIT_BYTES;
     this.#loadSync = options.loadSync;
-    this.#collections = collections;
+    this.#collections = options.collections ?? COLLECTIONS;
     this.#access = access;
     this.filter = options.filter;
-    this.#scopes = collections.flatMap((collection) =>
-      prefixes.map((prefix) => ({
-        collection,
-        prefix,
-        maxEntities,
-        access,
-        filter: this.filter?.forScope(collection, prefix),
-      })),
-    );
+    this.#scopes = scopesOf(options, access);
+    const onChange = (/** @type {CopyChange[] | undefined} */ changes) => this.#changed(changes);
+    const context = { client, database, signal: this.signal, onChange };
     /** Only the copy of an application follows folders. */
     this.folders = options.createFolders?.({
-      client,
-      database,
-      signal: this.signal,
-      collections,
+      ...context,
+      collections: this.#collections,
       isOwn: (collection, key) => this.#hasPrefixOf(key) && access.allows(collection, key),
-      onChange: (changes) => this.#changed(changes),
-      syncSoon: () => this.#syncSoon(),
+      syncSoon: () => this.#synchronizer.soon(),
       retryRefused: () => {
-        this.#uploader?.endPause();
-        this.#syncSoon();
+        this.#synchronizer.uploader?.endPause();
+        this.#synchronizer.soon();
       },
     });
-    this.#downloadAfter = new Promise((resolve, reject) => {
-      this.#startDownloads = () => resolve(undefined);
-      Promise.resolve(options.downloadAfter).then(resolve, reject);
+    this.#synchronizer = new Synchronizer({
+      ...context,
+      scopes: this.#scopes,
+      access,
+      folders: this.folders,
+      loadSync: this.#loadSync,
+      maxEditBytes: this.#maxEditBytes,
+      downloadAfter: options.downloadAfter,
+      getState: () => this.state,
+      setState: (changes) => this.setState(changes),
+      onSent: (results) => this.#onSent(results),
+      onPartial: () => this.#emit("change"),
     });
-    this.#downloadAfter.catch(() => {});
     database.onMessage = (data) => {
       this.#emit("rows", Array.isArray(data) ? data : undefined);
       this.#count().then(() => this.#emit("change"));
@@ -162,7 +92,6 @@ export class SyncedStore extends EventTarget {
     database.onClose = () => this.close();
   }
 
-  /** @returns {import("./storage/interface.js").Database<unknown>} */
   get database() {
     return this.#database;
   }
@@ -170,13 +99,7 @@ export class SyncedStore extends EventTarget {
   /** @param {unknown} [opening] A promise of other work, which the first sync must not delay. */
   async start(opening) {
     await Promise.all([this.#count(), opening]);
-    const { signal } = this.#stopping;
-    // No event says that a refusal has ended, that missing writes have come, or that a line is good.
-    const sync = () =>
-      this.#queueSync().then(
-        () => !this.state.refused && !this.state.isBehind && !this.state.deferred,
-      );
-    if (!signal.aborted) this.#syncSoon = runSyncLoop(this.#client, this.#scopes, sync, signal);
+    this.#synchronizer.startLoop();
   }
 
   /** Is aborted when the store stops. */
@@ -184,9 +107,10 @@ export class SyncedStore extends EventTarget {
     return this.#stopping.signal;
   }
 
-  /** For the parts of the state that the store does not know itself. @param {Partial<CopyState>} changes */
+  /** @param {Partial<CopyState>} changes */
   setState(changes) {
-    this.#set(changes);
+    this.state = { ...this.state, ...changes };
+    this.#emit("state");
   }
 
   /** True if an entity that the copy lacks is absent, and not only unknown. @param {string} collection */
@@ -202,11 +126,11 @@ export class SyncedStore extends EventTarget {
   async whenDownloaded(collection, prefix = "") {
     const { signal } = this;
     const hasEnded = () =>
-      this.#hasFailed ||
+      this.#synchronizer.hasFailed ||
       ((this.state.complete.includes(collection) || this.state.syncedAt) &&
         !this.folders?.isLoading(prefix));
     if (!this.#collections.includes(collection) || hasEnded() || signal.aborted) return;
-    this.#startDownloads();
+    this.#synchronizer.startDownloads();
     const listening = new AbortController();
     await new Promise((resolve) => {
       this.addEventListener("state", () => hasEnded() && resolve(undefined), listening);
@@ -235,7 +159,8 @@ export class SyncedStore extends EventTarget {
         // With another series of ids, later edits would conflict with those that wait.
         const lastEdit = await meta.get("lastEdit");
         meta.clear();
-        meta.put(lastEdit, "lastEdit");
+        if (lastEdit) meta.put(lastEdit, "lastEdit");
+        meta.put(FORMAT, "format");
         meta.put(uuid(), "cleared");
         counts.clear();
       },
@@ -264,50 +189,17 @@ export class SyncedStore extends EventTarget {
    * @template {string} C
    * @param {C} collection
    * @param {string | string[]} keys
-   * @param {RowReader} [readRows] Reads only some of the stored rows, in any order.
-   * @returns {Promise<{ key: string, value: CopyValue<C>, pending?: PendingStatus }[]>}
+   * @param {import("./reads.js").RowReader} [readRows]
    */
   async read(collection, keys, readRows) {
-    const ranges = (hasMembers = false) =>
-      Array.isArray(keys)
-        ? keys.map((key) =>
-            hasMembers ? prefixRange(collection, key + MEMBER_SEPARATOR) : rangeOf(collection, key),
-          )
-        : [prefixRange(collection, keys)];
-    const concat = async (/** @type {Promise<any[]>[]} */ lists) =>
-      (await Promise.all(lists)).flat();
-    const [rows, waiting] = await this.#database.read(
-      ["entities", "edits", "meta"],
-      ({ entities, edits, meta }) => {
-        const waiting = concat(ranges().map((range) => edits.list({ ...range, index: "entity" })));
-        const rows = readRows
-          ? [readRows({ entities, meta }, waiting)]
-          : ranges(collection === "sets").map((range) => entities.list(range));
-        return Promise.all([concat(rows), waiting]);
-      },
-    );
-    // Nothing updates the rows that were copied for another prefix.
-    const current = rows.filter(
-      ({ key, round }) =>
-        ((!round || this.#hasPrefixOf(key)) && this.#access.allows(collection, key)) ||
-        this.folders?.includes(key),
-    );
-    // The person's own edits are shown even under a forbidden key, so that their refusal is seen.
-    /** @type {Map<string, any>} */
-    const values = new Map(current.map((row) => [row.key, row.value]));
-    /** @type {Map<string, PendingEdit[]>} */
-    const changes = groupBy(waiting, rowKey);
-    for (const [key, edits] of changes) values.set(key, applyEdits(values.get(key), edits));
-    const listed = [...values].flatMap(([key, value]) => {
-      if (value === undefined) return [];
-      const edits = changes.get(key);
-      const hasLeft = collection === "maps" && this.filter?.excludes({ key, value });
-      // The person must see a refusal, even if the change takes the record out of the filter.
-      if (hasLeft && !edits?.some(({ refusal }) => refusal)) return [];
-      return edits ? { key, value, pending: statusOf(edits) } : { key, value };
+    const isCopied = (/** @type {Row} */ { key, round }) =>
+      ((!round || this.#hasPrefixOf(key)) && this.#access.allows(collection, key)) ||
+      Boolean(this.folders?.includes(key));
+    return readEntities(this.#database, collection, keys, {
+      isCopied,
+      filter: this.filter,
+      readRows,
     });
-    if (waiting.length) listed.sort((one, other) => (one.key < other.key ? -1 : 1));
-    return collection === "sets" ? /** @type {typeof listed} */ (withMembers(listed)) : listed;
   }
 
   /** @param {string} key */
@@ -358,21 +250,7 @@ export class SyncedStore extends EventTarget {
       })),
       counts,
     );
-    if (delayMs > 0) this.#delay ??= this.#sendAfter(delayMs).catch(() => {});
-    else this.#sendSoon();
-  }
-
-  #sendSoon() {
-    if (this.state.isOnline) this.#queueSync().catch(() => {});
-    else this.#syncSoon();
-  }
-
-  /** @param {number} delayMs */
-  async #sendAfter(delayMs) {
-    await sleep(delayMs, this.signal);
-    this.#delay = undefined;
-    this.#uploader?.endDelay();
-    this.#sendSoon();
+    this.#synchronizer.send(delayMs);
   }
 
   /** @param {string} collection @param {string} key @param {unknown} value */
@@ -380,7 +258,7 @@ export class SyncedStore extends EventTarget {
     if (!this.state.partial.includes(collection) || this.#stopping.signal.aborted) return;
     await this.#database.write(["entities", "meta"], async (tables) => {
       const putRow = await rowWriter(tables);
-      putRow({ collection, key, value });
+      putRow({ collection, key, value: /** @type {Row["value"]} */ (value) });
     });
   }
 
@@ -397,7 +275,7 @@ export class SyncedStore extends EventTarget {
     return changesOf(await this.#database.read(["edits"], ({ edits }) => editsOf(edits, id)));
   }
 
-  /** Runs a function of `sync/pending.js`. @param {(tables: Record<string, import("./database.js").Table>) => unknown} change */
+  /** Runs a function of `sync/pending.js`. @param {(tables: Tables) => unknown} change */
   async changeQueue(change) {
     const discarded = await this.#database.write(["edits", "setAside", "meta"], change);
     await this.#changed();
@@ -408,8 +286,8 @@ export class SyncedStore extends EventTarget {
       );
       this.folders?.markStale(discarded.map(({ key }) => key));
     }
-    this.#uploader?.endPause();
-    this.#sendSoon();
+    this.#synchronizer.uploader?.endPause();
+    this.#synchronizer.send();
   }
 
   /** Discards all pending changes. */
@@ -424,95 +302,18 @@ export class SyncedStore extends EventTarget {
 
   sync() {
     this.folders?.markStale();
-    this.#uploader?.endPause();
-    this.#uploader?.endDelay();
-    return this.#queueSync();
+    this.#synchronizer.uploader?.endPause();
+    this.#synchronizer.uploader?.endDelay();
+    return this.#synchronizer.run();
   }
 
   /** Another tab or process may end before it has sent its edits. */
   async #takeOverEdits() {
     await sleep(TAKEOVER_MS, this.signal);
     this.#takeover = undefined;
-    this.#uploader?.endDelay();
+    this.#synchronizer.uploader?.endDelay();
     await this.#count();
-    if (this.state.waiting && !this.state.error) this.#syncSoon();
-  }
-
-  #queueSync() {
-    this.#queued ??= Promise.resolve(this.#running)
-      .catch(() => {})
-      .then(() => {
-        [this.#running, this.#queued] = [this.#queued, undefined];
-        return this.#sync();
-      });
-    return this.#queued;
-  }
-
-  /** @returns {Promise<void>} */
-  async #sync(mayEndSession = true) {
-    const { signal } = this.#stopping;
-    try {
-      throwIfAborted(signal);
-      const { download, Uploader } = await this.#loadSync();
-      this.#uploader ??= new Uploader(this.#client, this.#database, signal, this.#maxEditBytes);
-      const uploader = this.#uploader;
-      await this.#access.verify();
-      throwIfAborted(signal);
-      await uploader.repeatMerged();
-      const upload = () =>
-        uploader.sendAll(this.state.isOnline, (results) => this.#onSent(results));
-      await upload();
-      await this.#downloadAfter;
-      /** @type {Promise<boolean> | undefined} */
-      let repetition;
-      const repeat = () => {
-        repetition ??= uploader.repeatMerged(true);
-        return repetition;
-      };
-      const options = {
-        signal,
-        upload,
-        repeat,
-        onChange: (/** @type {CopyChange[] | undefined} */ changes) => {
-          this.#hasFailed = false;
-          return this.#changed(changes);
-        },
-      };
-      const downloads = this.#scopes.map((scope) =>
-        download(this.#client, this.#database, scope, options),
-      );
-      const folders = this.folders?.sync((scope) =>
-        download(this.#client, this.#database, scope, options),
-      );
-      // If one fails, the others must not store an old page during the next upload.
-      await Promise.allSettled([...downloads, folders]);
-      const areComplete = await Promise.all(downloads);
-      await folders;
-      this.#hasFailed = false;
-      await uploader.noteDownload();
-      const partial = this.#collections.filter((name) => !this.#holdsForAll(name, areComplete));
-      // Nothing tells what has changed in a collection that is not copied.
-      if (partial.length) this.#emit("change");
-      this.#set({ isOnline: true, error: undefined, partial, syncedAt: new Date().toISOString() });
-    } catch (error) {
-      if (signal.aborted) return;
-      const { kind, field } = /** @type {GrapevineError} */ (error);
-      // The node with the last writes may never return. The copy sends its own edits again.
-      if (kind === "behind" && field === "Grapevine-Token" && mayEndSession) {
-        this.#client.newSession();
-        return this.#sync(false);
-      }
-      // The loop must begin to retry. Its stream may still be open, and then nothing wakes it.
-      if (!this.state.error) this.#syncSoon();
-      this.#hasFailed = true;
-      const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
-      const isDiskFull = /** @type {Error} */ (error).name === "QuotaExceededError";
-      this.#set({
-        isOnline: isDiskFull ? this.state.isOnline : hasResponse,
-        error: /** @type {GrapevineError} */ (error),
-      });
-      throw error;
-    }
+    if (this.state.waiting && !this.state.error) this.#synchronizer.soon();
   }
 
   /** @param {import("./sync/results.js").EditResult[]} results */
@@ -534,7 +335,7 @@ export class SyncedStore extends EventTarget {
     if (this.#isClosed) return;
     this.#emit("rows", changes);
     this.#database.broadcast(changes?.map(({ current, ...change }) => change));
-    if (counts) this.#set(counts);
+    if (counts) this.setState(counts);
     else await this.#count();
     this.#emit("change");
   }
@@ -542,49 +343,13 @@ export class SyncedStore extends EventTarget {
   async #count() {
     if (this.#isClosed) return;
     await this.#database.read(["edits", "setAside", "meta"], async (tables) => {
-      const [unsent, refused, setAside, folders = {}, ...progress] = await Promise.all([
-        tables.edits.count(),
-        tables.edits.count({ index: "refusal" }),
-        tables.setAside.count(),
+      const [stored, folders = {}] = await Promise.all([
+        readState(tables, this.#scopes),
         this.folders?.load(tables.meta),
-        ...this.#scopes.map((scope) => readProgress(tables.meta, scope)),
       ]);
-      const areComplete = progress.map((one) => (one.detour ?? one).isComplete);
-      const isBehind = progress.some(({ detour }) => detour);
-      const tooLarge = progress.flatMap((one) => one.tooLarge ?? []);
-      const deferred = progress
-        .flatMap(deferredKeys)
-        .filter((key) => !tooLarge.includes(key)).length;
-      // The loop must begin to poll.
-      if (
-        (isBehind && !this.state.isBehind) ||
-        (deferred && !this.state.deferred) ||
-        (refused && !this.state.refused)
-      )
-        this.#syncSoon();
-      const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
-      this.#set({
-        waiting: unsent - refused,
-        refused,
-        setAside,
-        folders,
-        complete,
-        isBehind,
-        deferred,
-        tooLarge,
-      });
+      if (needsPolling(stored) && !needsPolling(this.state)) this.#synchronizer.soon();
+      this.setState({ ...stored, folders });
     });
-  }
-
-  /** @param {string} name A collection. @param {unknown[]} flags One for each scope. */
-  #holdsForAll(name, flags) {
-    return this.#scopes.every(({ collection }, index) => collection !== name || flags[index]);
-  }
-
-  /** @param {Partial<CopyState>} changes */
-  #set(changes) {
-    this.state = { ...this.state, ...changes };
-    this.#emit("state");
   }
 
   /** @param {string} name @param {unknown} [detail] */

@@ -3,31 +3,28 @@
 
 import { uuid } from "../util.js";
 
-/** @import { Database, Table } from "./database.js" */
+/** @typedef {import("./storage/interface.js").Table<any>} Table The rows of 0.5.0 have no types. */
 
-/** In `meta`, this key says that nothing is left to convert. */
+/** In `meta` of 0.6.0 and 0.7.0, this key says that nothing is left to convert. */
 const IS_CONVERTED = "hasPendingChanges";
 
-/** @param {Database} database */
-export async function convertEdits(database) {
-  if (await database.read(["meta"], ({ meta }) => meta.get(IS_CONVERTED))) return;
-  await database.write(["edits", "outcomes", "setAside", "meta"], async (tables) => {
-    const { edits, outcomes, meta } = tables;
-    const waiting = (await edits.list()).filter(({ state }) => !state);
-    const lastSent = await meta.get("lastSent");
-    await convertOutcomes(tables);
-    outcomes.clear();
-    for (const edit of waiting) {
-      edits.delete(edit.seq);
-      edits.put({
-        ...convert(edit),
-        state: edit.isSent || edit.seq <= lastSent ? "sent" : "waiting",
-      });
-    }
-    meta.put(((await meta.get("recent")) ?? []).map(convert), "recent");
-    meta.clear({ from: ["own"], to: ["own", []] });
-    meta.put(true, IS_CONVERTED);
-  });
+/** @param {Record<string, Table>} tables */
+export async function convertFrom05(tables) {
+  const { edits, outcomes, meta } = tables;
+  if (await meta.get(IS_CONVERTED)) return;
+  const waiting = (await edits.list()).filter(({ state }) => !state);
+  const lastSent = await meta.get("lastSent");
+  await convertOutcomes(tables);
+  outcomes.clear();
+  for (const edit of waiting) {
+    edits.delete(edit.seq);
+    edits.put({
+      ...convert(edit),
+      state: edit.isSent || edit.seq <= lastSent ? "sent" : "waiting",
+    });
+  }
+  meta.put(((await meta.get("recent")) ?? []).map(convert), "recent");
+  meta.clear({ from: ["own"], to: ["own", []] });
 }
 
 /**

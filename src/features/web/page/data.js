@@ -13,7 +13,7 @@ import { language, t } from "./texts.js";
 /** @typedef {import("../../../../clients/javascript/src/client.js").Contact} Contact */
 /** @typedef {import("../../../../clients/javascript/src/client.js").Edit} Edit */
 /** @typedef {import("../../../../clients/javascript/src/client.js").PendingChange} PendingChange */
-/** @typedef {import("../../../../clients/javascript/src/copy/synced_store.js").LoadSync} LoadSync */
+/** @typedef {import("../../../../clients/javascript/src/copy/synchronizer.js").LoadSync} LoadSync */
 /** @template T @typedef {import("../../../../clients/javascript/src/client.js").Page<T>} Page */
 
 /** The fields that a row of the list shows. */

@@ -5,8 +5,8 @@
 
 import { uuid } from "../../util.js";
 import { openDatabase, setKeyOf } from "../database.js";
+import { FULL_ACCESS } from "../scopes.js";
 import { indexedDbStorage } from "../storage/indexed_db.js";
-import { FULL_ACCESS } from "../synced_store.js";
 
 /** @typedef {{ role: string, collection: string | null, prefix: string | null, key: string | null }} Right */
 /** @typedef {{ name: string, rights: Right[] }} Identity A node's description of a token. */

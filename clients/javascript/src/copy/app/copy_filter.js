@@ -7,14 +7,15 @@ import { formatJson, readJson } from "../../util.js";
 import { writersAhead } from "../clocks.js";
 import { prefixRange } from "../database.js";
 import { isObject, memberOf } from "../merge_patch.js";
-import { overlappingKeys } from "../progress.js";
+import { overlappingProgress, positionOf } from "../progress.js";
 import { FORMER_RIGHTS } from "./rights.js";
 import { matches, parseWhere } from "./where.js";
 
 /** @import { Change, CopyOptions } from "../../types.js" */
 /** @import { RowState } from "../clocks.js" */
-/** @import { Table } from "../storage/interface.js" */
-/** @import { Progress, Scope } from "../progress.js" */
+/** @import { Meta, Tables } from "../database.js" */
+/** @import { Progress } from "../progress.js" */
+/** @import { Scope } from "../scopes.js" */
 
 /** @typedef {{ key: string, value?: unknown }} FilteredRow */
 /** @typedef {Progress & { key: string[], has: (row: FilteredRow) => boolean }} OtherFilter */
@@ -71,7 +72,7 @@ export class CopyFilter {
     return writersAhead(local, remote).length > 0 && writersAhead(remote, local).length === 0;
   }
 
-  /** Counts the rows that match. @param {Table<FilteredRow>} entities @param {string} prefix */
+  /** Counts the rows that match. @param {Tables["entities"]} entities @param {string} prefix */
   async count(entities, prefix) {
     const rows = await entities.list(prefixRange("maps", prefix));
     return rows.filter((row) => !this.excludes(row)).length;
@@ -79,18 +80,18 @@ export class CopyFilter {
 
   /**
    * Returns the progress of the other filters that share rows with `scope`.
-   * @param {Table<Progress>} meta
+   * @param {Meta} meta
    * @param {Scope} scope
    */
   async readOthers(meta, scope) {
     /** @type {OtherFilter[]} */
     const others = [];
-    for (const key of await overlappingKeys(meta, scope)) {
+    for (const { key, progress } of await overlappingProgress(meta, scope)) {
       const [, prefix, rights, json = "{}"] = key;
       if (json === this.json || rights === FORMER_RIGHTS) continue;
       const filter = new CopyFilter(readJson(json));
       others.push({
-        ...(await meta.get(key)),
+        ...progress,
         key,
         has: (row) => row.key.startsWith(prefix) && !filter.excludes(row),
       });
@@ -101,13 +102,13 @@ export class CopyFilter {
   /**
    * True if a page may undo a change that another filter has stored while the page was on its way.
    * That filter would never get the change again.
-   * @param {Record<string, import("../database.js").Table>} tables
+   * @param {Tables} tables
    * @param {Scope} scope
    * @param {Change[]} changes
    * @param {OtherFilter[]} [before] The other filters before the request.
    */
   async isOvertaken({ entities, meta }, scope, changes, before = []) {
-    const idOf = (/** @type {OtherFilter} */ { key, since }) => `${key} ${since}`;
+    const idOf = (/** @type {OtherFilter} */ { key, state }) => `${key} ${positionOf(state)}`;
     const unchanged = before.map(idOf);
     const advanced = (await this.readOthers(meta, scope)).filter(
       (other) => !unchanged.includes(idOf(other)),
@@ -125,11 +126,10 @@ export class CopyFilter {
    *
    * A row that this filter matches needs no protection. If its record has left, the row is out of
    * date, so the other filters will get that change too.
-   * @param {Table<FilteredRow>} entities
-   * @param {Table<Progress>} meta
+   * @param {Tables} tables
    * @param {Scope} scope
    */
-  async readForeignRows(entities, meta, scope) {
+  async readForeignRows({ entities, meta }, scope) {
     const all = await this.readOthers(meta, scope);
     const others = all.filter(({ storedMs = Infinity }) => Date.now() - storedMs < RETIRE_AFTER_MS);
     const hasRetired = others.length < all.length;

@@ -1,30 +1,22 @@
 // The shared folders that a copy follows. Each is one more scope for each collection, with its own
-// positions. `docs/design/sharing.md` explains the rules.
-//
-// Nodes hear of a share or a revocation at different times, and a device moves between them. So only
-// a node that is not behind can make it drop a folder. It then awaits the position of that denial,
-// so that no node which lacks the revocation brings the folder back.
+// positions. `docs/design/download.md` explains the rules.
 
-import { sleep } from "../../util.js";
 import { prefixRange, setKeyOf } from "../database.js";
 import { isSame } from "../merge_patch.js";
-import { progressKey, readProgress } from "../progress.js";
-import { COLLECTIONS, FULL_ACCESS } from "../synced_store.js";
+import { awaitedOf, isComplete, omittedOf, progressKey, readProgress } from "../progress.js";
+import { COLLECTIONS, FULL_ACCESS } from "../scopes.js";
+import { judgePage, onDownloaded, roleOf, shownState } from "./folder_states.js";
+import { FolderWatch } from "./folder_watch.js";
 
-/** @import { Change, ChangesPage } from "../../api.js" */
+/** @import { ChangesPage } from "../../api.js" */
 /** @import { Grapevine } from "../../grapevine.js" */
-/** @import { CopyChange, FolderState, PendingEdit } from "../../types.js" */
-/** @import { Database, Table } from "../database.js" */
-/** @import { Progress, Scope } from "../progress.js" */
+/** @import { CopyChange, FolderState } from "../../types.js" */
+/** @import { Database, Meta, Tables } from "../database.js" */
+/** @import { State } from "../progress.js" */
+/** @import { Scope } from "../scopes.js" */
 /** @import { Files } from "./files/files.js" */
+/** @import { Folder } from "./folder_states.js" */
 
-/**
- * @typedef {object} Folder
- * @property {"read" | "write" | "denied"} [access] What a node has said last.
- * @property {boolean} [isLoaded] All its collections were downloaded.
- * @property {boolean} [isDropped] A node that is not behind has denied it.
- * @property {boolean} [isUnfollowed] It stays only for the rows that pending changes build on.
- */
 /**
  * @typedef {object} FolderContext
  * @property {Grapevine} client
@@ -40,21 +32,15 @@ import { COLLECTIONS, FULL_ACCESS } from "../synced_store.js";
 /** Each folder costs a request for each collection when the device reconnects. */
 const MAX_FOLDERS = 50;
 const PARALLEL_DOWNLOADS = 4;
-/** No stream tells when a denied folder is shared. */
-const POLL_PERIOD_MS = 30_000;
-/** The folders take at most this many characters of the URL of the stream. Others are polled. */
-const MAX_WATCHED_CHARS = 4_000;
-/** The characters of a filter in that URL, without its prefix. */
-const FILTER_CHARS = 50;
 /** Stands for the rights in the keys of a folder's positions, which no new token changes. */
 export const FOLDER_RIGHTS = "folder";
 
-/** @param {Table} meta @returns {Promise<Map<string, Folder>>} */
+/** @param {Meta} meta @returns {Promise<Map<string, Folder>>} */
 const readFolders = async (meta) => new Map((await meta.get("folders")) ?? []);
 
 /**
  * Adds the followed folders to the keys that a token allows.
- * @param {Table} meta
+ * @param {Meta} meta
  * @param {(collection: string, key: string) => boolean} allows
  * @returns {Promise<typeof allows>}
  */
@@ -64,19 +50,12 @@ export async function withFolders(meta, allows) {
     allows(collection, key) || prefixes.some((prefix) => key.startsWith(prefix));
 }
 
-/** @param {Table} meta @param {string} prefix @param {Folder | undefined} folder */
+/** @param {Meta} meta @param {string} prefix @param {Folder | undefined} folder */
 async function putFolder(meta, prefix, folder) {
   const folders = await readFolders(meta);
   if (folder) folders.set(prefix, folder);
   else folders.delete(prefix);
   meta.put([...folders], "folders");
-}
-
-/** @param {Folder} folder @returns {FolderState} */
-function stateOf({ access, isLoaded }) {
-  if (access === "denied") return access;
-  if (!isLoaded) return "loading";
-  return access === "write" ? "writable" : "readable";
 }
 
 export class Folders {
@@ -87,33 +66,29 @@ export class Folders {
   #folders = new Map();
   /** The next synchronization downloads only these. @type {Set<string>} */
   #stale = new Set();
-  /** The last download of these has failed, so their filter could end the whole stream. @type {Set<string>} */
-  #failed = new Set();
-  /** @type {Map<string, { close: () => void }>} */
-  #subscriptions = new Map();
-  /** The stream has ended the filters of these. They get a new one after the next poll. @type {Set<string>} */
-  #ended = new Set();
-  #isPolling = false;
+  #watch;
 
   /** @param {FolderContext} context @param {Files} files */
   constructor(context, files) {
     this.#context = context;
     this.#files = files;
     this.#collections = context.collections.filter((name) => name !== "contacts");
-    context.signal.addEventListener("abort", () => this.#watch());
+    this.#watch = new FolderWatch(context.client, context.signal, (prefix) => this.#wake(prefix));
   }
 
-  /** Reads the folders, which any tab can change, and returns their states. @param {Table} meta */
+  /** Reads the folders, which any tab can change, and returns their states. @param {Meta} meta */
   async load(meta) {
     const before = this.#folders;
     this.#folders = await readFolders(meta);
+    /** @type {Record<string, FolderState>} */
+    const states = {};
     for (const [prefix, folder] of this.#folders) {
-      const old = before.get(prefix);
-      if (!old || (old.isUnfollowed && !folder.isUnfollowed)) this.#wake(prefix);
+      const [old, state] = [before.get(prefix), shownState(folder)];
+      if (!old || (state && old.name === "unfollowed")) this.#wake(prefix);
+      if (state) states[prefix] = state;
     }
-    this.#watch();
-    const followed = [...this.#folders].filter(([, folder]) => !folder.isUnfollowed);
-    return Object.fromEntries(followed.map(([prefix, folder]) => [prefix, stateOf(folder)]));
+    this.#watch.update(this.#folders);
+    return states;
   }
 
   /** Of a denied folder, the copy has only rows with pending changes. @param {string} key */
@@ -125,10 +100,8 @@ export class Folders {
   /** True if rows under `start` may be missing, because their folder is loading. @param {string} start */
   isLoading(start) {
     return [...this.#folders].some(
-      ([prefix, folder]) =>
-        (start.startsWith(prefix) || prefix.startsWith(start)) &&
-        !folder.isUnfollowed &&
-        stateOf(folder) === "loading",
+      ([prefix, { name }]) =>
+        name === "loading" && (start.startsWith(prefix) || prefix.startsWith(start)),
     );
   }
 
@@ -142,11 +115,11 @@ export class Folders {
   async follow(prefix) {
     if (this.#collections.length === 0) throw new RangeError("a share gives no contacts");
     const isNew = await this.#context.database.write(["meta"], async ({ meta }) => {
-      const folders = await readFolders(meta);
-      if (folders.has(prefix) && !folders.get(prefix)?.isUnfollowed) return false;
-      if ([...folders.values()].filter(({ isUnfollowed }) => !isUnfollowed).length >= MAX_FOLDERS)
+      const followed = [...(await readFolders(meta))].filter(([, folder]) => shownState(folder));
+      if (followed.some(([other]) => other === prefix)) return false;
+      if (followed.length >= MAX_FOLDERS)
         throw new RangeError(`a copy follows at most ${MAX_FOLDERS} folders: unfollow one first`);
-      await putFolder(meta, prefix, {});
+      await putFolder(meta, prefix, { name: "loading" });
       return true;
     });
     if (isNew) await this.#context.onChange([]);
@@ -164,8 +137,8 @@ export class Folders {
       const folder = (await readFolders(tables.meta)).get(prefix);
       if (!folder || !applies(folder)) return false;
       const { hasRemoved, hasWork } = await this.#drop(tables, prefix);
-      await putFolder(tables.meta, prefix, hasWork ? { isUnfollowed: true } : undefined);
-      return hasRemoved || !hasWork || !folder.isUnfollowed;
+      await putFolder(tables.meta, prefix, hasWork ? { name: "unfollowed" } : undefined);
+      return hasRemoved || !hasWork || folder.name !== "unfollowed";
     });
     if (!hasChanged) return;
     await this.#evictFiles(prefix);
@@ -185,17 +158,17 @@ export class Folders {
         this.#stale.delete(prefix);
         try {
           await this.#syncFolder(prefix, download);
-          this.#failed.delete(prefix);
+          this.#watch.noteDownload(prefix, false);
         } catch (error) {
           this.#stale.add(prefix);
-          this.#failed.add(prefix);
+          this.#watch.noteDownload(prefix, true);
           errors.push(error);
           if (Object(error).kind === "unreachable") queue.length = 0;
         }
       }
     };
     await Promise.all(Array.from({ length: PARALLEL_DOWNLOADS }, work));
-    this.#watch();
+    this.#watch.update(this.#folders);
     if (errors.length) throw errors[0];
   }
 
@@ -203,78 +176,71 @@ export class Folders {
   async #syncFolder(prefix, download) {
     const { database, onChange } = this.#context;
     const before = this.#folders.get(prefix);
-    if (!before || before.isUnfollowed) return this.#leave(prefix, (folder) => folder.isUnfollowed);
-    const outcome = { hasRemoved: false };
+    if (!before || before.name === "unfollowed")
+      return this.#leave(prefix, ({ name }) => name === "unfollowed");
+    let hasRemoved = false;
     for (const scope of this.#scopes(prefix)) {
-      /** @type {import("../progress.js").Admits} */
-      const admits = (tables, page, progress) =>
-        this.#admits(tables, scope, page, progress, outcome);
+      /** @type {Scope["admits"]} */
+      const admits = async (tables, page, asked) => {
+        const result = await this.#judge(tables, scope, page, asked);
+        hasRemoved ||= result === "removed";
+        return result === "store";
+      };
       if (!(await download({ ...scope, admits }))) break;
     }
     const after = await database.write(
       ["meta"],
-      async ({ meta }) => {
-        const folder = (await readFolders(meta)).get(prefix);
-        const all = await Promise.all(
-          this.#scopes(prefix).map((scope) => readProgress(meta, scope)),
-        );
-        // No event says that missing writes have come, or that a line is good again.
-        if (all.some(({ detour, deferred }) => detour || deferred?.length)) this.#stale.add(prefix);
-        const isLoaded = all.every((progress) => (progress.detour ?? progress).isComplete);
-        if (!folder || folder.isLoaded || !isLoaded) return folder;
-        await putFolder(meta, prefix, { ...folder, isLoaded });
-        return { ...folder, isLoaded };
-      },
+      ({ meta }) => this.#finish(meta, prefix),
       "relaxed",
     );
-    if (outcome.hasRemoved) await this.#evictFiles(prefix);
-    if (outcome.hasRemoved || !isSame(before, after))
-      await onChange(outcome.hasRemoved ? undefined : []);
+    if (hasRemoved) await this.#evictFiles(prefix);
+    if (hasRemoved || !isSame(before, after)) await onChange(hasRemoved ? undefined : []);
     // Work that was refused may pass now.
-    if (after?.access !== "write" || !before.access || before.access === "write") return;
+    const couldNotWrite = roleOf(before) === "read" || shownState(before) === "denied";
+    if (roleOf(after) !== "write" || !couldNotWrite) return;
     this.#files.retry();
     this.#context.retryRefused();
   }
 
   /**
-   * Judges a page in the transaction that would store it.
-   * @param {Record<string, Table>} tables
+   * Takes the step for a page, in the transaction that would store it.
+   * @param {Tables} tables
    * @param {Scope} scope
    * @param {ChangesPage} page
-   * @param {Progress} progress The one with which the page was requested.
-   * @param {{ hasRemoved: boolean }} outcome
+   * @param {State} asked The state with which the page was requested.
    */
-  async #admits(tables, scope, { access, awaited, token }, progress, outcome) {
+  async #judge(tables, scope, page, asked) {
     const { meta } = tables;
     const { prefix } = scope;
-    const folder = (await readFolders(meta)).get(prefix);
-    if (!folder || folder.isUnfollowed) return false;
-    // This node lacks the denial, or was asked before another tab stored it.
-    const isOutdated = awaited || (await readProgress(meta, scope)).awaited !== progress.awaited;
-    const mayLackShare = awaited && access === "denied";
-    if ((folder.isDropped && isOutdated) || mayLackShare) {
-      // There is nothing to keep yet, and the person should know why nothing comes.
-      if (!folder.access) await putFolder(meta, prefix, { access: "denied" });
+    const before = (await readFolders(meta)).get(prefix) ?? { name: "unfollowed" };
+    const isOvertaken = awaitedOf((await readProgress(meta, scope))?.state) !== awaitedOf(asked);
+    const { folder, action } = judgePage(before, page, isOvertaken);
+    if (!isSame(before, folder)) await putFolder(meta, prefix, folder);
+    if (action === "retry") this.#stale.add(prefix);
+    if (action !== "drop") return action;
+    const { hasRemoved } = await this.#drop(tables, prefix);
+    for (const other of this.#scopes(prefix))
+      meta.put({ state: { name: "start", awaited: page.token } }, progressKey(other));
+    return hasRemoved || before.name !== "dropped" ? "removed" : action;
+  }
+
+  /** Returns the state of a folder after its downloads. @param {Meta} meta @param {string} prefix */
+  async #finish(meta, prefix) {
+    const before = (await readFolders(meta)).get(prefix);
+    const all = await Promise.all(this.#scopes(prefix).map((scope) => readProgress(meta, scope)));
+    const states = all.map((progress) => progress?.state);
+    // No event says that missing writes have come, or that a line is good again.
+    if (states.some((state) => state?.name === "behind" || omittedOf(state).deferred.length))
       this.#stale.add(prefix);
-      return false;
-    }
-    if (access === "denied") {
-      outcome.hasRemoved = (await this.#drop(tables, prefix)).hasRemoved || !folder.isDropped;
-      for (const other of this.#scopes(prefix)) meta.put({ awaited: token }, progressKey(other));
-      await putFolder(meta, prefix, { access, isDropped: true });
-      return false;
-    }
-    // A node that is behind may have an older role.
-    const hasRole = folder.access && folder.access !== "denied";
-    if (access !== folder.access && !(awaited && hasRole))
-      await putFolder(meta, prefix, { access, isLoaded: folder.isLoaded });
-    return true;
+    const after = before && states.every(isComplete) ? onDownloaded(before) : before;
+    if (after !== before) await putFolder(meta, prefix, after);
+    return after;
   }
 
   /**
    * Forgets the positions of a folder, and removes its rows. Those that pending changes build on
    * stay, and so do those of another scope.
-   * @param {Record<string, Table>} tables
+   * @param {Tables} tables
    * @param {string} prefix
    */
   async #drop({ entities, edits, meta }, prefix) {
@@ -284,19 +250,17 @@ export class Folders {
     for (const scope of this.#scopes(prefix, COLLECTIONS)) {
       meta.delete(progressKey(scope));
       const range = prefixRange(scope.collection, prefix);
-      /** @type {PendingEdit[]} */
       const pending = await edits.list({ ...range, index: "entity" });
       const edited = new Set(pending.map(({ key }) => key));
       const bases = [...new Set(pending.flatMap(({ buildsOn }) => buildsOn ?? []))];
       result.hasWork ||= pending.length > 0;
-      for (const [collection, key] of /** @type {string[][]} */ (await entities.keys(range))) {
+      for (const [collection, key] of await entities.keys(range)) {
         const isNeeded = edited.has(setKeyOf(key)) || bases.some((base) => key.startsWith(base));
         if (isNeeded || isCovered(collection, key)) continue;
         entities.delete([collection, key]);
         result.hasRemoved = true;
       }
     }
-    /** @type {PendingEdit[]} */
     const recent = (await meta.get("recent")) ?? [];
     const remaining = recent.filter(
       ({ collection, key }) => !key.startsWith(prefix) || isCovered(collection, key),
@@ -305,10 +269,10 @@ export class Folders {
     return result;
   }
 
-  /** Returns the test for the keys that the copy has without one folder. @param {Table} meta @param {string} without */
+  /** Returns the test for the keys that the copy has without one folder. @param {Meta} meta @param {string} without */
   async #coverage(meta, without) {
     const others = [...(await readFolders(meta))].filter(
-      ([prefix, { access }]) => prefix !== without && access && access !== "denied",
+      ([prefix, folder]) => prefix !== without && roleOf(folder),
     );
     return (/** @type {string} */ collection, /** @type {string} */ key) =>
       this.#context.isOwn(collection, key) || others.some(([prefix]) => key.startsWith(prefix));
@@ -337,62 +301,5 @@ export class Folders {
   #wake(prefix) {
     this.#stale.add(prefix);
     this.#context.syncSoon();
-  }
-
-  /** Subscribes to the readable folders, as far as they fit a URL, and polls the others. */
-  #watch() {
-    const watched = new Set();
-    let freeChars = this.#context.signal.aborted ? 0 : MAX_WATCHED_CHARS;
-    for (const [prefix, { isLoaded }] of this.#folders) {
-      const chars = FILTER_CHARS + encodeURIComponent(prefix).length;
-      if (!isLoaded) this.#ended.delete(prefix);
-      if (!isLoaded || this.#failed.has(prefix) || this.#ended.has(prefix) || chars > freeChars)
-        continue;
-      freeChars -= chars;
-      watched.add(prefix);
-      if (!this.#subscriptions.has(prefix)) this.#subscribe(prefix);
-    }
-    for (const prefix of this.#subscriptions.keys())
-      if (!watched.has(prefix)) this.#unsubscribe(prefix);
-    if (watched.size < this.#folders.size) this.#poll().catch(() => {});
-  }
-
-  /** @param {string} prefix */
-  #subscribe(prefix) {
-    const wake = () => subscription.isClosed || this.#wake(prefix);
-    let wasConnected = false;
-    const onState = (/** @type {boolean} */ isConnected) => {
-      wake();
-      // An old subscription would read its backlog. The next download subscribes again.
-      if (wasConnected && !isConnected && !subscription.isClosed) this.#unsubscribe(prefix);
-      wasConnected ||= isConnected;
-    };
-    // The node of the stream may only lack the share. Then the folder stays, and is polled once.
-    const end = () => {
-      wake();
-      this.#ended.add(prefix);
-      this.#watch();
-    };
-    const onChange = (/** @type {Change} */ { access }) => (access === "denied" ? end() : wake());
-    const options = { onState, onGap: wake, onError: end };
-    /** @type {import("../../subscription.js").Subscription} */
-    const subscription = this.#context.client.watch({ prefix, shares: true }, onChange, options);
-    this.#subscriptions.set(prefix, subscription);
-  }
-
-  /** @param {string} prefix */
-  #unsubscribe(prefix) {
-    this.#subscriptions.get(prefix)?.close();
-    this.#subscriptions.delete(prefix);
-  }
-
-  async #poll() {
-    if (this.#isPolling) return;
-    this.#isPolling = true;
-    await sleep(POLL_PERIOD_MS, this.#context.signal);
-    this.#isPolling = false;
-    this.#ended.clear();
-    for (const prefix of this.#folders.keys())
-      if (!this.#subscriptions.has(prefix)) this.#wake(prefix);
   }
 }

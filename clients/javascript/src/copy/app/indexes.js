@@ -9,11 +9,9 @@ import { report } from "./live.js";
 import { compareValues } from "./where.js";
 
 /** @import { Index } from "../rows.js" */
-/** @import { Table } from "../storage/interface.js" */
+/** @import { Tables } from "../database.js" */
 /** @import { Session } from "./session.js" */
 /** @import { Condition } from "./where.js" */
-
-/** @typedef {Record<string, Table<unknown>>} Tables */
 
 const MAX_INDEXES = 16;
 /** Edits and reads wait for at most this many rows of a build. */
@@ -83,7 +81,7 @@ export class Indexes {
       ...termRanges(index, conditions).map((range) => entities.list({ ...range, index: "terms" })),
       ...edited.map((key) => entities.get(["maps", key])),
     ]);
-    return rows.flat().filter(Boolean);
+    return rows.flat().filter((row) => row !== undefined);
   }
 
   /** @param {Index[]} indexes @param {string} [path] */
@@ -122,9 +120,7 @@ export class Indexes {
     const incomplete = indexes.filter((index) => index.prefix === prefix && !isComplete(index));
     const [cursor] = incomplete.map((index) => index.cursor).sort();
     const range = { ...prefixRange("maps", prefix), from: ["maps", cursor ?? prefix] };
-    const rows = /** @type {{ key: string }[]} */ (
-      incomplete.length ? await tables.entities.list(range, BUILD_STEP_ROWS + 1) : []
-    );
+    const rows = incomplete.length ? await tables.entities.list(range, BUILD_STEP_ROWS + 1) : [];
     for (const index of incomplete) index.cursor = rows[BUILD_STEP_ROWS]?.key;
     tables.meta.put(indexes, "indexes");
     rows.slice(0, BUILD_STEP_ROWS).forEach(await rowWriter(tables));

@@ -6,7 +6,7 @@ import { report } from "./live.js";
 import { matches } from "./where.js";
 
 /** @import { CopyChange, MapEntry, PendingStatus, ReadValue } from "../../types.js" */
-/** @import { RowReader } from "../synced_store.js" */
+/** @import { RowReader } from "../reads.js" */
 /** @import { Session } from "./session.js" */
 /** @import { Condition } from "./where.js" */
 

@@ -1,13 +1,12 @@
 // Removes the data that a user may no longer read, for example after leaving a team.
 
 import { rangeOf } from "../database.js";
-import { intersect } from "../progress.js";
-import { COLLECTIONS } from "../synced_store.js";
+import { COLLECTIONS, intersect } from "../scopes.js";
 import { FOLDER_RIGHTS, withFolders } from "./folders.js";
 
 /** @import { Edit } from "../../types.js" */
-/** @import { Database, Table } from "../database.js" */
-/** @import { Access } from "../synced_store.js" */
+/** @import { Database, Meta } from "../database.js" */
+/** @import { Access } from "../scopes.js" */
 
 /** Replaces the id of the rights in the key of a position from which no download may continue. */
 export const FORMER_RIGHTS = "former";
@@ -28,7 +27,7 @@ export async function removeForbidden(database, access) {
     meta.put(id, "rights");
     const allows = await withFolders(meta, access.allows);
     const isAllowed = (/** @type {Edit} */ edit) => allows(edit.collection, edit.key);
-    for (const [collection, key] of /** @type {string[][]} */ (await entities.keys()))
+    for (const [collection, key] of await entities.keys())
       if (!allows(collection, key)) entities.delete([collection, key]);
     meta.put(((await meta.get("recent")) ?? []).filter(isAllowed), "recent");
     return true;
@@ -41,20 +40,18 @@ export async function removeForbidden(database, access) {
 /**
  * The positions of other rights count on the removed rows. One stays under another key, because it
  * shows if the cluster has lost writes, and still covers the remaining rows. Returns true if there were any.
- * @param {Table} meta
+ * @param {Meta} meta
  * @param {Omit<Access, "verify">} access
  */
 async function retirePositions(meta, { id, allows, rangesIn }) {
   const lists = await Promise.all(COLLECTIONS.map((name) => meta.keys(rangeOf(name))));
-  const keys = /** @type {string[][]} */ (lists.flat()).filter(
-    ([, , rights]) => rights !== id && rights !== FOLDER_RIGHTS,
-  );
+  const keys = lists.flat().filter(([, , rights]) => rights !== id && rights !== FOLDER_RIGHTS);
   const current = keys.filter(([, , rights]) => rights !== FORMER_RIGHTS);
   // The rows of a former position are removed too. The current ones come last, and replace those.
   for (const key of [...keys.filter((key) => !current.includes(key)), ...current]) {
     const [collection, prefix] = key;
-    /** @type {import("../progress.js").Progress} */
     const progress = await meta.get(key);
+    if (!progress) continue;
     const deletions = progress.deletions?.filter(([row]) => allows(collection, row));
     const prefixes =
       progress.prefixes && intersect(progress.prefixes, rangesIn(collection).prefixes);

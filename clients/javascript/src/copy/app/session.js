@@ -45,7 +45,7 @@ export class Session {
   #closing = new AbortController();
   /** The current user, or the last one. @type {SignIn | undefined} */
   #signIn;
-  /** Tabs announce their sign-ins through it. @type {Database | undefined} */
+  /** Tabs announce their sign-ins through it. @type {Awaited<ReturnType<typeof openRegistry>> | undefined} */
   #registry;
   /** True while this tab calls the token function because of such an announcement. */
   #isFollowing = false;

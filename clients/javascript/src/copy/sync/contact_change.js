@@ -41,10 +41,10 @@ export function joinContactPatch(open, patch) {
 function joinCreation(creation, between, last) {
   const { version, mayHaveArrived } = creation;
   const contact = { ...creation.contact };
-  for (const patch of last.group ? [last] : [...between, last])
+  for (const patch of last.batch ? [last] : [...between, last])
     Object.assign(contact, patchContact(contact, patch));
   // A batch corrects a refused contact. The contact must stay if that batch is discarded.
-  if (last.group)
+  if (last.batch)
     return [
       isSame(contact, creation.contact) ? creation : { ...creation, contact },
       ...between,
@@ -67,7 +67,7 @@ function canMove(earlier, edit, name) {
     memberOf(first, id) === null && isObject(second[id]);
   if (first === null || Object.keys(second).some(isAddedAgain)) return false;
   // The earlier parts must keep their version, and must stay if the batch of `edit` is discarded.
-  return earlier.version === edit.version && !edit.group;
+  return earlier.version === edit.version && !edit.batch;
 }
 
 /** @param {PendingEdit} edit @param {PendingEdit} earlier @param {string} name @returns {PendingEdit} */

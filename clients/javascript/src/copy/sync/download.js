@@ -1,209 +1,183 @@
-// Brings the changes of a collection into a local copy. Several tabs may download at once.
+// The loop of a download: it reads the state, asks a node, and stores the step. Several tabs may run
+// it at once. `docs/design/download.md` explains it.
 
 import { throwIfAborted } from "../../platform.js";
-import { indexRange } from "../database.js";
+import { indexRange, prefixRange } from "../database.js";
+import { isSame } from "../merge_patch.js";
 import {
-  deferredKeys,
-  inheritProgress,
+  awaitedOf,
+  firstProgress,
+  isComplete,
+  mayBeLost,
+  omittedOf,
+  positionOf,
   progressKey,
   readProgress,
-  storePage,
 } from "../progress.js";
-import { requestDeferred } from "./deferred.js";
-import { deletedBases, dropLostAsDeleted, editedAndDeleted, setAsideDeleted } from "./deleted.js";
 import { continuePosition } from "./new_rights.js";
-import { requestPage } from "./page_request.js";
-import { readRecent } from "./results.js";
-import { setAside, setAsideDeletions, takeUndoneDeletions } from "./set_aside.js";
+import { requestDeferred, requestPage } from "./page_request.js";
+import { takeUndoneDeletions } from "./set_aside.js";
+import { storePage } from "./store_page.js";
+import { onGone, onPage } from "./transitions.js";
 
 /** @import { ChangesPage } from "../../api.js" */
-/** @import { Database } from "../database.js" */
 /** @import { GrapevineError } from "../../error.js" */
-/** @import { Grapevine } from "../../grapevine.js" */
-/** @import { Progress, Scope } from "../progress.js" */
-/** @import { Change, CopyChange } from "../../types.js" */
+/** @import { CopyChange } from "../../types.js" */
+/** @import { Database, Tables } from "../database.js" */
+/** @import { Progress, State } from "../progress.js" */
+/** @import { Scope } from "../scopes.js" */
+/** @import { Next } from "./transitions.js" */
 
-/** @typedef {{ since?: string, awaited?: string, prefix?: string, list_left?: boolean }} Cursor */
+/**
+ * @typedef {object} DownloadContext
+ * @property {import("../../grapevine.js").Grapevine} client
+ * @property {Database} database
+ * @property {AbortSignal} signal
+ * @property {(changes?: CopyChange[]) => Promise<void>} onChange
+ * @property {() => Promise<void>} upload Sends all edits that wait.
+ * @property {() => Promise<boolean>} repeat Sends the merged edits again. True if there are any.
+ */
+/** @typedef {{ next: Next, state?: State, changes?: CopyChange[] }} Outcome It has a state if rows were stored. */
 
-const PAGE_SIZE = 1_000;
-/** With this many deferred records, pages have all their values again. */
-const MAX_DEFERRED = 10_000;
 /** A tab with another filter can make a download repeat this many requests. */
 const MAX_OVERTAKEN_PAGES = 3;
 const TABLES = ["entities", "meta", "edits", "counts", "setAside"];
 
 /**
- * Gets the changes since the last time. Returns false if the collection is too large, or is denied.
- * @param {Grapevine} client
- * @param {Database} database
+ * Gets the changes since the last time. Returns false if the scope is too large, or is denied.
+ * @param {DownloadContext} context
  * @param {Scope} scope
- * @param {{ signal: AbortSignal, onChange: (changes?: CopyChange[]) => Promise<void>,
- *   upload: () => Promise<void>, repeat: () => Promise<boolean> }} options `upload` sends all
- *   edits that wait. `repeat` sends the merged ones again, and returns true if there are any.
  * @returns {Promise<boolean>}
  */
-export async function download(client, database, scope, options) {
+export async function download(context, scope) {
   if (!scope.admits)
-    await continuePosition(database, scope, (part) => download(client, database, part, options));
-  const { signal, onChange, upload, repeat } = options;
-  const { collection, prefix, filter, admits } = scope;
-  const query = { collection, prefix, where_by_prefix: filter?.json, shares: admits && true };
-  let mayDefer = true;
-  /** @type {(cursor: Cursor) => Promise<ChangesPage>} */
-  const request = (cursor) =>
-    requestPage(
-      client,
-      scope,
-      {
-        query: { ...query, ...cursor, allow_behind: true, limit: PAGE_SIZE },
-        signal,
-      },
-      mayDefer,
-    );
-  /** @type {{ since: string, response: Promise<ChangesPage> } | undefined} */
-  let prefetched;
-  let hasRepeated = false;
-  let overtakenPages = 0;
-  /** @type {import("../app/copy_filter.js").OtherFilter[] | undefined} */
-  let otherFilters;
-  for (;;) {
-    const progress = await database.read(["meta"], ({ meta }) => inheritProgress(meta, scope));
-    const { isComplete, detour, overflow, awaited } = progress;
-    const since = positionOf(progress);
-    mayDefer = deferredKeys(progress).length < MAX_DEFERRED;
-    const keepLost = progress.mayBeLost ? setAside : undefined;
-    // A record that has left must not look like a lost one.
-    const recovery = filter && keepLost && { list_left: true };
-    // A prefix without keys takes a reading to its end at no cost.
-    const cursor = {
-      since,
-      awaited,
-      ...recovery,
-      ...(overflow?.skipsRest && { prefix: `${prefix}\uffff` }),
-    };
-    if (filter && !prefetched)
-      otherFilters = await database.read(["meta"], ({ meta }) => filter.readOthers(meta, scope));
-    const response =
-      prefetched && prefetched.since === since ? prefetched.response : request(cursor);
-    prefetched = undefined;
-    /** @type {ChangesPage | undefined} */
-    let page;
+    await continuePosition(context.database, scope, (part) => download(context, part));
+  return new Download(context, scope).run();
+}
+
+class Download {
+  #context;
+  #scope;
+  /** The next page is requested while the last is stored. @type {{ since: string, page: Promise<ChangesPage> } | undefined} */
+  #ahead;
+  #hasRepeated = false;
+  #overtakenPages = 0;
+  /** As they were before the request. @type {import("../app/copy_filter.js").OtherFilter[] | undefined} */
+  #otherFilters;
+
+  /** @param {DownloadContext} context @param {Scope} scope */
+  constructor(context, scope) {
+    this.#context = context;
+    this.#scope = scope;
+  }
+
+  async run() {
+    const { database, signal, upload, onChange } = this.#context;
+    for (;;) {
+      const before = await database.read(["meta"], (tables) => this.#readProgress(tables));
+      const page = await this.#request(before.state);
+      throwIfAborted(signal);
+      // The access token does not allow this collection, so there is nothing to copy.
+      if (page === "forbidden") return true;
+      if (page !== "gone" && (await this.#repeatsEdits(before.state, page))) continue;
+      const { next, state, changes } = await database.write(TABLES, (tables) =>
+        this.#store(tables, before, page),
+      );
+      if (state && (changes?.length !== 0 || !isSame(summary(before.state), summary(state))))
+        await onChange(changes);
+      if (next === "done" || next === "stop") return next === "done";
+      if (next === "upload") await upload();
+      if (next === "deferred" && page !== "gone") {
+        const extra = await requestDeferred(this.#context, this.#scope, page, omittedOf(state));
+        if (!extra) return true;
+        this.#ahead = { since: page.token, page: Promise.resolve(extra) };
+      }
+    }
+  }
+
+  /** @param {Tables} tables */
+  async #readProgress({ meta }) {
+    const scope = this.#scope;
+    if (!this.#ahead) this.#otherFilters = await scope.filter?.readOthers(meta, scope);
+    return (await readProgress(meta, scope)) ?? firstProgress(meta, scope);
+  }
+
+  /** @param {State} state @returns {Promise<ChangesPage | "gone" | "forbidden">} */
+  async #request(state) {
+    const ahead = this.#ahead?.since === positionOf(state) ? this.#ahead : undefined;
+    this.#ahead = undefined;
     try {
-      page = await response;
+      return await (ahead?.page ?? requestPage(this.#context, this.#scope, state));
     } catch (error) {
       const { kind } = /** @type {GrapevineError} */ (error);
-      // The access token does not allow this collection, so there is nothing to copy.
-      if (kind === "forbidden") return true;
-      if (!(since || awaited) || kind !== "gone") throw error;
+      const hasPosition = positionOf(state) || awaitedOf(state);
+      if (kind === "forbidden" || (kind === "gone" && hasPosition)) return kind;
+      throw error;
     }
-    throwIfAborted(signal);
-    // The missing writes may be edits of this copy.
-    if (page?.awaited && !(detour && page.awaited === awaited) && !hasRepeated) {
-      hasRepeated = true;
-      if (await repeat()) continue;
+  }
+
+  /** The writes that a node lacks may be edits of this copy. @param {State} state @param {ChangesPage} page */
+  async #repeatsEdits(state, { awaited }) {
+    const isKnown = state.name === "behind" && state.awaited === awaited;
+    if (!awaited || isKnown || this.#hasRepeated) return false;
+    this.#hasRepeated = true;
+    return this.#context.repeat();
+  }
+
+  /** @param {Tables} tables @param {Progress} before @param {ChangesPage | "gone"} page @returns {Promise<Outcome>} */
+  async #store(tables, before, page) {
+    const { meta, edits } = tables;
+    const scope = this.#scope;
+    const [stored, [sent]] = await Promise.all([
+      readProgress(meta, scope),
+      edits.keys(indexRange("state", "sent"), 1),
+    ]);
+    // Another tab has sent edits, and has no results yet. If the page contains these edits, the
+    // copy would apply them a second time.
+    if (sent && page !== "gone" && page.items.length) return { next: "upload" };
+    // Another tab has stored a newer page, or has cleared the copy.
+    if (positionOf(stored?.state) !== positionOf(before.state)) return { next: "page" };
+    if (page === "gone") return storeGone(tables, scope, before.state);
+    if (scope.admits && !(await scope.admits(tables, page, before.state))) return { next: "stop" };
+    const { state, rows, next } = onPage(before.state, page, await newRead(tables, scope, before));
+    if (!rows) {
+      meta.put({ ...before, state }, progressKey(scope));
+      return { next };
     }
-    const result = await database.write(TABLES, async (tables) => {
-      const { meta, edits } = tables;
-      const [[waiting], [sent]] = await Promise.all([
-        edits.keys({}, 1),
-        edits.keys(indexRange("state", "sent"), 1),
-      ]);
-      // Another tab has sent edits, and has no results yet. If the page contains these edits, the
-      // copy would apply them a second time.
-      if (page?.items.length && sent) return "upload";
-      // Another tab has stored a newer page, or has cleared the copy.
-      if (positionOf(await readProgress(meta, scope)) !== since) return "retry";
-      if (page && admits && !(await admits(tables, page, progress))) return "stop";
-      const other = page ? progressWithoutRows(progress, page) : { mayBeLost: !overflow };
-      if (!page || other) {
-        meta.put(other, progressKey(scope));
-        if (!page) {
-          meta.put(1, "countCursor");
-          // These records were created again before the loss.
-          if (!keepLost) await takeUndoneDeletions(tables, scope);
-          return "upload";
-        }
-        return other?.overflow && !page.next && !overflow?.skipsRest ? "too large" : "retry";
-      }
-      const isOvertaken = await filter?.isOvertaken(tables, scope, page.items, otherFilters);
-      if (isOvertaken && overtakenPages++ < MAX_OVERTAKEN_PAGES) return "retry";
-      if (page.next !== null) {
-        const response = request({ since: page.token, awaited: page.awaited, ...recovery });
-        response.catch(() => {});
-        prefetched = { since: page.token, response };
-      }
-      const stored = await storePage(tables, scope, progress, page, keepLost);
-      if (collection === "maps") await keepDeleted(tables, page, stored.deletedRows);
-      if (keepLost) await dropLostAsDeleted(tables.setAside);
-      if (keepLost && !(await readProgress(meta, scope)).mayBeLost)
-        await setAsideDeletions(tables, scope);
-      return { waiting, ...stored };
-    });
-    if (result === "too large" || result === "stop") return false;
-    if (result === "upload") await upload();
-    if (!page || typeof result === "string") continue;
-    const { fits, values, deferred = [], tooLarge, waiting } = result;
-    // Without edits that wait, readers can take the values as they are.
-    const changes = values?.flatMap((value, index) => {
-      const { key } = page.items[index];
-      const current = waiting || filter?.excludes({ key, value }) ? undefined : { value };
-      return value === null ? [] : { collection, key, current };
-    });
-    const hasNewState =
-      awaited !== page.awaited ||
-      deferred.length !== deferredKeys(progress).length ||
-      tooLarge?.size !== progress.tooLarge?.length;
-    if (changes?.length !== 0 || !isComplete || hasNewState) await onChange(changes);
-    if (fits === false) return false;
-    if (!fits || page.next !== null) continue;
-    const readable = deferred.filter((key) => !tooLarge?.has(key));
-    if (!readable.length) return true;
-    const extra = await requestDeferred(client, { query, signal }, page, readable);
-    if (!extra) return true;
-    prefetched = { since: page.token, response: Promise.resolve(extra) };
+    const isOvertaken = await scope.filter?.isOvertaken(
+      tables,
+      scope,
+      page.items,
+      this.#otherFilters,
+    );
+    if (isOvertaken && this.#overtakenPages++ < MAX_OVERTAKEN_PAGES) return { next: "page" };
+    if (next === "page") {
+      this.#ahead = { since: page.token, page: requestPage(this.#context, scope, state) };
+      this.#ahead.page.catch(() => {});
+    }
+    return storePage(tables, scope, before, page, { state, rows, next });
   }
 }
 
-/**
- * Sets aside the maps that a page has deleted under our edits. One that exists again shows these
- * edits, so it is no longer set aside.
- * @param {Record<string, import("../database.js").Table>} tables
- * @param {ChangesPage} page
- * @param {Parameters<typeof editedAndDeleted>[1]} deletedRows
- */
-async function keepDeleted({ entities, edits, meta, setAside }, page, deletedRows = []) {
-  const recent = deletedRows.length ? await readRecent(meta) : [];
-  const records = await editedAndDeleted(edits, deletedRows, recent);
-  for (const { change, value } of await deletedBases(entities, edits, deletedRows, recent))
-    if (!records.has(change.key)) records.set(change.key, value.fields);
-  // A node that is behind may only lack the deletion.
-  if (!page.awaited && (await setAside.lastKey()))
-    for (const { key, value } of page.items) if (value) records.set(key, undefined);
-  await setAsideDeleted(setAside, records);
+/** The parts of a state that the copy shows. @param {State} state */
+const summary = (state) => [state.name, awaitedOf(state), isComplete(state), omittedOf(state)];
+
+/** Begins a new round, if the scope has no position of its own yet. @param {Tables} tables @param {Scope} scope @param {Progress} progress */
+async function newRead({ entities, meta }, { collection, prefix }, { state }) {
+  if ((state.name === "behind" ? state.base : state).name !== "start")
+    return { round: 0, wasEmpty: false };
+  const round = ((await meta.get("round")) ?? 0) + 1;
+  meta.put(round, "round");
+  return { round, wasEmpty: !(await entities.keys(prefixRange(collection, prefix), 1)).length };
 }
 
-/** @param {Progress} progress */
-const positionOf = (progress) => (progress.overflow ?? progress.detour ?? progress).since;
-
-/**
- * Returns the next progress if the rows of `page` must not be stored.
- * @param {Progress} progress
- * @param {ChangesPage} page
- * @returns {Progress | undefined}
- */
-function progressWithoutRows({ overflow, detour, ...progress }, { items, next, token, awaited }) {
-  if (overflow) {
-    const excess = overflow.excess - items.filter(({ deleted, left }) => deleted || left).length;
-    const skipsRest = overflow.skipsRest && next !== null;
-    if (excess <= 0) return { mayBeLost: false };
-    return { overflow: { ...overflow, since: token, excess, skipsRest } };
-  }
-  if (awaited) return undefined;
-  // These records may have left before `since`, so no change would name them.
-  if (progress.hasDoubtfulRows) return { awaited: token, mayBeLost: progress.mayBeLost };
-  // The missing writes have arrived. The next node must also have those of the detour.
-  if (detour) return { ...progress, awaited: token };
-  // A removed member that is long, or no text, has no name in the list.
-  const isUnnamed = (/** @type {Change} */ { deleted, value }) => deleted && value?.member === null;
-  return progress.isComplete && items.some(isUnnamed) ? { awaited: token } : undefined;
+/** @param {Tables} tables @param {Scope} scope @param {State} before @returns {Promise<Outcome>} */
+async function storeGone(tables, scope, before) {
+  const { state, next } = onGone(before);
+  tables.meta.put({ state }, progressKey(scope));
+  // The upload sends the retained counts again.
+  tables.meta.put(1, "countCursor");
+  // These records were created again before the loss.
+  if (!mayBeLost(before)) await takeUndoneDeletions(tables, scope);
+  return { next };
 }

@@ -14,7 +14,7 @@ import { joinEdit, storeJoined } from "./join.js";
 import { hasValues } from "./map_change.js";
 import { requestBytes } from "./request.js";
 
-/** @import { Table } from "../database.js" */
+/** @import { Tables } from "../database.js" */
 /** @import { Edit, PendingEdit, ReadValue } from "../../types.js" */
 
 /**
@@ -36,19 +36,19 @@ import { requestBytes } from "./request.js";
 
 /**
  * Returns by how many edits the queue has grown; nothing if other counts may have changed too.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {NewEdit[]} given
  * @param {EnqueueOptions} options
  */
 export async function enqueue({ entities, edits: queue, meta, setAside }, given, options) {
   const { isCopied, isFiltered, keepsRead, maxEditBytes, isDelayed, refusal, buildsOn } = options;
-  const group = given.length > 1 ? uuid() : undefined;
+  const batch = given.length > 1 ? uuid() : undefined;
   const targets = [...groupBy(given, ({ edit }) => entityOf(edit)).values()];
-  const members = group ? undefined : changedMembers(given[0].edit);
-  const hasQueue = !group || (await queue.lastKey());
+  const members = batch ? undefined : changedMembers(given[0].edit);
+  const hasQueue = !batch || (await queue.lastKey());
   // A counter or a set can have very many edits, so they are read only if they can be joined.
   const canJoin = (/** @type {Edit} */ edit) =>
-    isCount(edit) ? !group : edit.collection !== "sets" || isRemoval(edit);
+    isCount(edit) ? !batch : edit.collection !== "sets" || isRemoval(edit);
   const [newId, clockOffsetMs = 0, rows, queued] = await Promise.all([
     editIds(meta),
     meta.get("clockOffset"),
@@ -75,7 +75,7 @@ export async function enqueue({ entities, edits: queue, meta, setAside }, given,
       // Without a row, the copy could not show the edit.
       if (read?.version && !row && keepsRead && !isCopied(edit))
         (await rowWriter({ entities, meta }))({ collection, key, value: read });
-      const isKnown = mustBeNew || row?.round || (isCopied(edit) && !isFiltered(edit));
+      const isKnown = mustBeNew || Boolean(row?.round) || (isCopied(edit) && !isFiltered(edit));
       const ownSince = current?.versions?.ownSince;
       // A revocation creates no guard, so a share cannot rely on an earlier change of a role for that.
       const createsGuard =
@@ -91,7 +91,7 @@ export async function enqueue({ entities, edits: queue, meta, setAside }, given,
           at: now.toISOString(),
           state: isDelayed ? "delayed" : "waiting",
           ...(refusal && { state: "failed", refusal }),
-          group,
+          batch,
           ...(members && { members }),
           ...(buildsOn && { buildsOn }),
           ...(ownSince && { own_since: ownSince }),

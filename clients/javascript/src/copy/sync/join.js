@@ -10,7 +10,7 @@ import { isCount, judgesResult } from "../queue.js";
 import { joinContactPatch } from "./contact_change.js";
 import { isCreation, joinMapPatch } from "./map_change.js";
 
-/** @import { Table } from "../database.js" */
+/** @import { EditQueue } from "../database.js" */
 /** @import { PendingEdit } from "../../types.js" */
 
 /**
@@ -26,21 +26,21 @@ export function joinEdit(earlier, edit) {
   if (open.length === 0) return [...earlier, edit];
   const joined = new Map(joinOpen(open, edit).map((other) => [other.id, other]));
   const remaining = [...open, edit].flatMap(
-    (other) => joined.get(other.id) ?? (other.group ? placeholder(other, edit) : []),
+    (other) => joined.get(other.id) ?? (other.batch ? placeholder(other, edit) : []),
   );
   return [...earlier.slice(0, start), ...remaining];
 }
 
 /** True if the new `edit` may change an earlier one. @param {PendingEdit} earlier @param {PendingEdit} edit */
-function isOpen({ state, refusal, group }, edit) {
+function isOpen({ state, refusal, batch }, edit) {
   // A node may have this edit, and would ignore other values under the same id.
   if (state === "sent") return false;
   // The edit of a set's member has no part that a placeholder could leave out.
-  if (group && edit.collection === "sets") return false;
+  if (batch && edit.collection === "sets") return false;
   // A batch can be discarded. It must then take no other value with it, and leave no value behind.
-  if (!refusal) return !group && !edit.group;
+  if (!refusal) return !batch && !edit.batch;
   // A correction removes the refused value, also from a batch.
-  if (!edit.group) return true;
+  if (!edit.batch) return true;
   // The correction is a batch itself. A schema or a quota judges only the result of both, so the
   // old value can stay. But a firewall blocks each request that has it.
   return !judgesResult(refusal) && (edit.op === "patch" || edit.collection === "kv");
@@ -108,7 +108,7 @@ function placeholder(edit, later) {
 
 /**
  * Replaces the edits `before` in the queue by those `after` a join.
- * @param {Table} queue
+ * @param {EditQueue} queue
  * @param {PendingEdit[]} before
  * @param {PendingEdit[]} after
  * @param {() => string} newId

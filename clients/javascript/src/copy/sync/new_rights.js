@@ -4,16 +4,12 @@
 // So each progress lists the `prefixes` that it covers. The copy reads the others by themselves,
 // and then goes on from the old position.
 
-import {
-  deferredKeys,
-  intersect,
-  overlappingKeys,
-  progressKey,
-  readProgress,
-} from "../progress.js";
+import { omittedOf, overlappingProgress, progressKey, readProgress } from "../progress.js";
+import { intersect } from "../scopes.js";
 
-/** @import { Database, Table } from "../database.js" */
-/** @import { Progress, Scope } from "../progress.js" */
+/** @import { Database, Meta } from "../database.js" */
+/** @import { Progress } from "../progress.js" */
+/** @import { Scope } from "../scopes.js" */
 
 /**
  * Gives `scope` the position of other rights, if it has none. Without that, it reads everything.
@@ -37,17 +33,16 @@ export async function continuePosition(database, scope, download) {
   });
 }
 
-/** @param {Progress} progress */
+/** @param {Progress} [progress] */
 const isFinished = (progress) =>
-  Boolean(progress.isComplete) && !progress.detour && deferredKeys(progress).length === 0;
+  progress?.state.name === "current" &&
+  Object.values(omittedOf(progress.state)).flat().length === 0;
 
-/** Returns the latest progress of other rights, and the parts that it lacks. @param {Table} meta @param {Scope} scope */
+/** Returns the latest progress of other rights, and the parts that it lacks. @param {Meta} meta @param {Scope} scope */
 async function findPosition(meta, scope) {
   if (scope.filter || (await meta.get(progressKey(scope)))) return undefined;
-  const keys = (await overlappingKeys(meta, scope)).filter(([, prefix]) => prefix === scope.prefix);
-  /** @type {Progress[]} */
-  const others = await Promise.all(keys.map((key) => meta.get(key)));
-  const [progress] = others
+  const [progress] = (await overlappingProgress(meta, scope))
+    .flatMap(({ key: [, prefix], progress }) => (prefix === scope.prefix ? progress : []))
     .filter((other) => other.prefixes && isFinished(other))
     .sort((one, other) => Number(other.storedMs) - Number(one.storedMs));
   if (!progress) return undefined;

@@ -9,14 +9,14 @@ import { isObject, memberOf } from "../merge_patch.js";
 import { entityEdits, isCount } from "../queue.js";
 import { isCreation } from "./map_change.js";
 
-/** @import { Table } from "../database.js" */
+/** @import { Tables } from "../database.js" */
 /** @import { PendingEdit, Refusal } from "../../types.js" */
 
 const REASON = "the change got no response long ago, and may have been applied";
 
 /**
  * Sets aside each repeat with its batch, and with the edits that need what these create.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {PendingEdit[]} repeats
  */
 export async function setAsideRepeats({ edits: queue, setAside }, repeats) {
@@ -26,15 +26,14 @@ export async function setAsideRepeats({ edits: queue, setAside }, repeats) {
   for (const { seq, id: heldBy, key } of repeats) {
     /** @type {Refusal} */
     const refusal = { kind: "too_old", reason: REASON, key, errors: [], mayHaveArrived: true };
-    /** @type {PendingEdit[]} */
-    const found = [await queue.get(seq)];
+    const found = await queue.list({ from: seq }, 1);
     // The loop also visits the edits that it adds.
     for (const edit of found) {
       if (held.has(edit.seq)) continue;
       held.set(edit.seq, { ...edit, state: "failed", refusal, heldBy });
-      if (edit.group && !batches.has(edit.group)) {
-        batches.add(edit.group);
-        found.push(...(await queue.list(indexRange("group", edit.group))));
+      if (edit.batch && !batches.has(edit.batch)) {
+        batches.add(edit.batch);
+        found.push(...(await queue.list(indexRange("batch", edit.batch))));
       }
       const others = isCount(edit) ? [] : await entityEdits(queue, edit);
       found.push(...others.filter((other) => other.seq > edit.seq && needs(other, edit)));

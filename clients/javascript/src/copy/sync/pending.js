@@ -7,12 +7,12 @@ import { editIds } from "../edits.js";
 import { changeKey, entityEdits, isCount } from "../queue.js";
 import { partsOf } from "./enqueue.js";
 
-/** @import { Table } from "../database.js" */
-/** @import { Edit, PendingChange, PendingEdit, ReadValue, SetAside } from "../../types.js" */
+/** @import { EditQueue, Tables } from "../database.js" */
+/** @import { Edit, PendingChange, PendingEdit, ReadValue } from "../../types.js" */
 
 /**
  * Drops the edits of a change, and the whole batches in which they are. Returns those edits.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {PendingChange} change
  * @param {readonly string[]} allowed The other records that may lose an edit of such a batch.
  */
@@ -32,7 +32,7 @@ export async function discard(tables, change, allowed = []) {
   return edits;
 }
 
-/** @param {Record<string, Table>} tables @param {PendingChange} change */
+/** @param {Tables} tables @param {PendingChange} change */
 export async function retry(tables, change) {
   if (change.state === "set_aside") return enqueueSetAside(tables, change);
   // In a copy of 0.7.0, such edits are still in the queue.
@@ -56,12 +56,12 @@ export async function retry(tables, change) {
  */
 function asNewSending(edit) {
   if (!edit.mayHaveArrived) return edit;
-  return isCount(edit) ? { ...edit, group: undefined } : { ...edit, first_sent: Date.now() };
+  return isCount(edit) ? { ...edit, batch: undefined } : { ...edit, first_sent: Date.now() };
 }
 
 /**
  * Keeps the content of a form without sending it.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {Edit} edit
  * @param {ReadValue} [read]
  */
@@ -71,32 +71,31 @@ export async function saveDraft({ setAside, meta }, edit, read) {
     setAside.put({ edit: { ...part, id: newId(), at: new Date().toISOString() }, isDraft: true });
 }
 
-/** Returns the edits that a change has now. @param {Table} queue @param {PendingChange} change */
+/** Returns the edits that a change has now. @param {EditQueue} queue @param {PendingChange} change */
 async function currentEdits(queue, { edits: [first] }) {
   const edits = await entityEdits(queue, first);
   return edits.filter((edit) => changeKey(edit) === changeKey(first));
 }
 
-/** @param {Record<string, Table>} tables @param {PendingChange} change @returns {Promise<PendingEdit[]>} */
+/** @param {Tables} tables @param {PendingChange} change @returns {Promise<PendingEdit[]>} */
 async function editsWithBatches({ edits: queue }, change) {
   const edits = await currentEdits(queue, change);
-  const groups = [...new Set(edits.flatMap(({ group }) => group ?? []))];
-  const batches = await Promise.all(groups.map((group) => queue.list(indexRange("group", group))));
+  const ids = [...new Set(edits.flatMap(({ batch }) => batch ?? []))];
+  const batches = await Promise.all(ids.map((batch) => queue.list(indexRange("batch", batch))));
   return [...edits, ...batches.flat()];
 }
 
 /**
  * Returns the edits with their batches, each with the `seq` of its row.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {PendingChange} change
- * @param {("group" | "heldBy")[]} links Edits that agree in one of these go together.
+ * @param {("batch" | "heldBy")[]} links Edits that agree in one of these go together.
  * @returns {Promise<PendingEdit[]>}
  */
-async function setAsideEdits({ setAside }, { edits }, links = ["group"]) {
+async function setAsideEdits({ setAside }, { edits }, links = ["batch"]) {
   const seqs = new Set(edits.map(({ seq }) => seq));
   const linksOf = (/** @type {PendingEdit} */ edit) => links.flatMap((link) => edit[link] ?? []);
   const linked = new Set(edits.flatMap(linksOf));
-  /** @type {(SetAside | undefined)[]} */
   const rows = await (linked.size
     ? setAside.list()
     : Promise.all([...seqs].map((seq) => setAside.get(seq))));
@@ -108,12 +107,12 @@ async function setAsideEdits({ setAside }, { edits }, links = ["group"]) {
 /**
  * The edit must not replace what the person has typed since it was set aside. So it keeps its time,
  * comes before those edits, and gets no id that would follow theirs.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {PendingChange} change
  */
 async function enqueueSetAside(tables, change) {
   const { edits: queue, setAside } = tables;
-  const edits = await setAsideEdits(tables, change, ["group", "heldBy"]);
+  const edits = await setAsideEdits(tables, change, ["batch", "heldBy"]);
   for (const { seq, heldBy, ...edit } of edits) {
     setAside.delete(seq);
     const queued = await entityEdits(queue, edit);

@@ -12,12 +12,12 @@ import { grantsRole } from "../members.js";
 import { changeKey, groupBy, isCount, judgesResult, MAX_EDITS } from "../queue.js";
 import { withNewId } from "./join.js";
 
-/** @import { Table } from "../database.js" */
-/** @import { PendingEdit } from "../../types.js" */
+/** @import { EditQueue, Tables } from "../database.js" */
+/** @import { PendingEdit, SentEdit } from "../../types.js" */
 
-/** The states `sent` and `waiting`, which sort after the others. */
-const DUE = { index: "state", from: "sent" };
-const isDue = (/** @type {PendingEdit} */ { state }) => state >= DUE.from;
+/** The edits that got no response go first. */
+const DUE_STATES = ["sent", "waiting"];
+const isDue = (/** @type {PendingEdit} */ { state }) => DUE_STATES.includes(state);
 /** A node may have an edit that was sent, so holding it back would protect nothing. */
 const isNewGrant = (/** @type {PendingEdit} */ edit) => edit.state !== "sent" && grantsRole(edit);
 /** The collections in which an edit can remove something from a shared folder. */
@@ -33,12 +33,13 @@ export function requestBytes(edits) {
   return encoder.encode(formatJson(forms)).length + edits.length * OVERHEAD_BYTES;
 }
 
-/** An edit without a `group` is one by itself. @param {PendingEdit[]} edits */
+/** An edit without a `group` is one by itself. @param {SentEdit[]} edits */
 export const groupsOf = (edits) => [...groupBy(edits, ({ group, id }) => group ?? id).values()];
 
 /**
  * Returns the edits of the first group, and of as many more as fit.
- * @param {PendingEdit[][]} groups
+ * @template {PendingEdit} E
+ * @param {E[][]} groups
  * @param {number} maxBytes
  */
 export function fitting(groups, maxBytes, maxCount = MAX_EDITS) {
@@ -58,7 +59,7 @@ export function fitting(groups, maxBytes, maxCount = MAX_EDITS) {
  * `rests` has the linked edits that a second try could not take along, by the `seq` of the last
  * one that it has. If the node refuses that too, they share the refusal. If `held` has results,
  * there is no request, and they stand for its response.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {number} lineBytes The size of a request that suits the line.
  * @param {number} maxBytes The size that a node accepts.
  */
@@ -85,7 +86,7 @@ export async function takeRequest(tables, lineBytes, maxBytes) {
   );
   const count = (share ?? fitting(groups, lineBytes)).length;
   const newId = await editIds(meta);
-  /** @type {PendingEdit[]} */
+  /** @type {SentEdit[]} */
   const edits = [];
   for (const group of share ? [share] : groups) {
     if (edits.length === count) break;
@@ -97,7 +98,6 @@ export async function takeRequest(tables, lineBytes, maxBytes) {
       queue.put({ ...edit, state: "sent", mayHaveArrived, first_sent });
       return { ...edit, mayHaveArrived, first_sent };
     });
-    // In the queue, `group` names a batch. In the request, it names all these edits.
     const groupId = sent.length > 1 ? sent[0].id : undefined;
     edits.push(...sent.map((edit) => ({ ...edit, group: groupId })));
   }
@@ -108,7 +108,7 @@ export async function takeRequest(tables, lineBytes, maxBytes) {
  * Returns the linked edits that are next. Those that give a role wait for all earlier edits, which
  * may remove what the new member must not see. They also wait for the later edits in their folder,
  * because such a save can have replaced a removal.
- * @param {Table} queue
+ * @param {EditQueue} queue
  * @param {number} lineBytes
  */
 async function readNext(queue, lineBytes) {
@@ -130,7 +130,7 @@ async function readNext(queue, lineBytes) {
   return first.length ? first : all;
 }
 
-/** Returns the first edits in the folders of some guards. @param {Table} queue @param {PendingEdit[]} guards @returns {Promise<PendingEdit[]>} */
+/** Returns the first edits in the folders of some guards. @param {EditQueue} queue @param {PendingEdit[]} guards @returns {Promise<PendingEdit[]>} */
 async function folderEdits(queue, guards) {
   const reads = [...new Set(guards.map(({ key }) => `${key}/`))].flatMap((folder) =>
     FOLDER_COLLECTIONS.map((collection) =>
@@ -142,7 +142,7 @@ async function folderEdits(queue, guards) {
 
 /**
  * Refuses the edits that give a role while an edit in their folder is refused, or is an old repeat.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {PendingEdit[][]} next
  * @returns {Promise<import("./results.js").EditResult[]>}
  */
@@ -186,14 +186,14 @@ function firstGroup(linked, lineBytes, maxBytes) {
 
 /** Splits linked edits wherever no batch has edits on both sides. @param {PendingEdit[]} linked */
 function splitBetweenBatches(linked) {
-  const lastSeqs = new Map(linked.map(({ group, seq }) => [group, seq]));
+  const lastSeqs = new Map(linked.map(({ batch, seq }) => [batch, seq]));
   /** @type {PendingEdit[][]} */
   const parts = [];
   let end = 0;
   for (const edit of linked) {
     if (edit.seq > end) parts.push([]);
     parts[parts.length - 1].push(edit);
-    if (edit.group) end = Math.max(end, Number(lastSeqs.get(edit.group)));
+    if (edit.batch) end = Math.max(end, Number(lastSeqs.get(edit.batch)));
   }
   return parts;
 }
@@ -220,20 +220,21 @@ function withNewTime(edits, newId) {
 
 /**
  * Reads enough due edits for a request. The reads begin small, because edits can be large.
- * @param {Table} queue
+ * @param {EditQueue} queue
  * @param {number} maxBytes
  * @returns {Promise<PendingEdit[]>}
  */
 export async function readDue(queue, maxBytes) {
   for (let limit = 2; ; limit = Math.min(limit * 8, MAX_EDITS)) {
-    const edits = await queue.list(DUE, limit);
+    const reads = DUE_STATES.map((state) => queue.list(indexRange("state", state), limit));
+    const edits = (await Promise.all(reads)).flat().slice(0, limit);
     if (edits.length < limit || limit === MAX_EDITS || requestBytes(edits) > maxBytes) return edits;
   }
 }
 
 /**
  * Returns the `due` edits together with all that are linked to them, as `splitLinked` does.
- * @param {Table} queue
+ * @param {EditQueue} queue
  * @param {PendingEdit[]} due
  */
 async function readLinked(queue, due) {
@@ -245,7 +246,7 @@ async function readLinked(queue, due) {
   for (let found = isWholeQueue ? [] : due; found.length; ) {
     const reads = found.flatMap((edit) => [
       !isCount(edit) && isNew(`${edit.collection} ${edit.key}`) ? editsOf(queue, edit) : [],
-      edit.group && isNew(edit.group) ? queue.list(indexRange("group", edit.group)) : [],
+      edit.batch && isNew(edit.batch) ? queue.list(indexRange("batch", edit.batch)) : [],
     ]);
     found = (await Promise.all(reads)).flat();
     for (const edit of found) all.set(edit.seq, edit);
@@ -256,7 +257,11 @@ async function readLinked(queue, due) {
   return splitLinked(sorted).filter((linked) => linked.some(({ seq }) => dueSeqs.has(seq)));
 }
 
-/** Returns lists of linked edits, found by a union-find over records and batches. @param {PendingEdit[]} edits */
+/**
+ * Returns lists of linked edits, found by a union-find over records and batches. The group of a sent
+ * edit contains its batch.
+ * @param {SentEdit[]} edits
+ */
 export function splitLinked(edits) {
   /** @type {Map<string, string>} */
   const parents = new Map();
@@ -273,7 +278,9 @@ export function splitLinked(edits) {
   const recordOf = (/** @type {PendingEdit} */ edit) =>
     created.has(entityOf(edit)) ? entityOf(edit) : changeKey(edit);
   for (const edit of edits) {
-    const [record, batch] = [recordOf(edit), edit.group ?? recordOf(edit)].map(rootOf);
+    const [record, batch] = [recordOf(edit), edit.group ?? edit.batch ?? recordOf(edit)].map(
+      rootOf,
+    );
     if (record !== batch) parents.set(batch, record);
   }
   return [...groupBy(edits, (edit) => rootOf(recordOf(edit))).values()];

@@ -4,7 +4,7 @@ import { entityOf, rowKey } from "../database.js";
 import { applyEdits, editIds, isRemoval } from "../edits.js";
 import { isSame } from "../merge_patch.js";
 import { noteUnshown } from "../own_edits.js";
-import { changeKey, entityEdits, groupBy, isCount, isMerged } from "../queue.js";
+import { changeKey, entityEdits, groupBy, isCount, isMerged, readRecent } from "../queue.js";
 import { rowWriter } from "../rows.js";
 import { setAsideDeleted } from "./deleted.js";
 import { joinEdit, storeJoined } from "./join.js";
@@ -12,14 +12,13 @@ import { setAsideRepeats } from "./old_repeats.js";
 import { fitting, groupsOf } from "./request.js";
 
 /** @import { MergeResult } from "../../api.js" */
-/** @import { Table } from "../database.js" */
-/** @import { PendingEdit, Refusal } from "../../types.js" */
+/** @import { Tables } from "../database.js" */
+/** @import { PendingEdit, Refusal, SentEdit } from "../../types.js" */
 
 /** @typedef {Omit<MergeResult, "id"> & { isRepeat?: boolean }} Result `isRepeat` follows a lost response. */
-/** @typedef {{ edit: PendingEdit, result: Result }} EditResult */
+/** @typedef {{ edit: SentEdit, result: Result }} EditResult */
 
-/** Merged edits are retained for this time, up to this number and about this many bytes. */
-const MAX_RECENT_MS = 86_400_000;
+/** Merged edits are retained up to this number, and about this many bytes. */
 const MAX_RECENT = 500;
 const MAX_RECENT_BYTES = 250_000;
 /** No row tells which counts and deletions a cluster has lost. So `counts` retains both longer. */
@@ -33,7 +32,10 @@ const FINAL_REASONS = {
 /** For the results without a `why`. @type {Record<string, string>} */
 const REASONS = { ...FINAL_REASONS, behind: "the node has not received what this edit removes" };
 
-/** @param {PendingEdit} retained */
+/** The edits that a request did not take along have only their batch. @param {SentEdit} edit */
+const groupOf = ({ group, batch, id }) => group ?? batch ?? id;
+
+/** @param {Pick<PendingEdit, "at" | "first_sent">} retained */
 export const isExpired = ({ at, first_sent = Date.parse(at) }) =>
   Date.now() - first_sent > MAX_COUNT_AGE_MS;
 
@@ -54,16 +56,15 @@ function refusalOf({ status, why = REASONS[status] ?? status, errors = [] }, gro
 }
 
 /**
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {EditResult[]} results
  */
 export async function storeResults(tables, results) {
   const { edits: queue } = tables;
-  /** @type {(PendingEdit | undefined)[]} */
   const stored = await Promise.all(results.map(({ edit }) => queue.get(edit.seq)));
   const groups = groupBy(
     results.map(({ edit }) => edit),
-    ({ group, id }) => group ?? id,
+    groupOf,
   );
   const lastResults = new Map(results.map((one) => [changeKey(one.edit), one]));
   const gone = new Set(results.flatMap(({ edit }, at) => (stored[at]?.id === edit.id ? [] : edit)));
@@ -90,7 +91,7 @@ export async function storeResults(tables, results) {
       queue.delete(edit.seq);
       continue;
     }
-    const group = groups.get(edit.group ?? edit.id) ?? [edit];
+    const group = groups.get(groupOf(edit)) ?? [edit];
     const mayHaveArrived = current.mayHaveArrived || edit.mayHaveArrived;
     // A discarded edit or an old repeat may have caused the refusal, so the rest gets a new try.
     if (isRevived || (isTooOld && repeats.length) || group.some((other) => gone.has(other))) {
@@ -109,7 +110,7 @@ export async function storeResults(tables, results) {
   if (refused.length) await joinRefused(tables, refused);
 }
 
-/** @param {Record<string, Table>} tables @param {EditResult[]} merged */
+/** @param {Tables} tables @param {EditResult[]} merged */
 async function storeRows(tables, merged) {
   const { entities, meta, setAside } = tables;
   // Downloads go on after a refusal, so the row may already contain an edit that had arrived before.
@@ -144,7 +145,7 @@ async function storeRows(tables, merged) {
   await setAsideDeleted(setAside, deleted);
 }
 
-/** Retains merged edits for a node that lacks them. @param {Record<string, Table>} tables @param {EditResult[]} merged */
+/** Retains merged edits for a node that lacks them. @param {Tables} tables @param {EditResult[]} merged */
 async function retain({ meta, counts }, merged) {
   const mergedMs = Date.now();
   const recent = [
@@ -170,7 +171,7 @@ async function retain({ meta, counts }, merged) {
 
 /**
  * The person may have corrected an edit while it had no response. Then the change gets a new try.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {PendingEdit[]} refused
  */
 async function joinRefused({ edits: queue, meta }, refused) {
@@ -184,12 +185,4 @@ async function joinRefused({ edits: queue, meta }, refused) {
     const last = (await entityEdits(queue, edits[0])).at(-1);
     if (last) queue.put({ ...last, state: "waiting", refusal: undefined });
   }
-}
-
-/** Returns the last merged edits, the oldest first. @param {Table} meta */
-export async function readRecent(meta) {
-  /** @type {PendingEdit[]} */
-  const recent = (await meta.get("recent")) ?? [];
-  const oldestMs = Date.now() - MAX_RECENT_MS;
-  return recent.filter(({ mergedMs = 0 }) => mergedMs > oldestMs);
 }

@@ -10,8 +10,8 @@ import { isObject, isSame, literalFields, memberOf } from "../merge_patch.js";
 import { isCount } from "../queue.js";
 import { isExpired } from "./results.js";
 
-/** @import { Table } from "../database.js" */
-/** @import { PendingEdit, StoredEntity } from "../../types.js" */
+/** @import { Row, Tables } from "../database.js" */
+/** @import { Edit, RetainedEdit } from "../../types.js" */
 
 const VERSION_FORMATS = [4, 5];
 const REPLICA_BYTES = 6;
@@ -31,8 +31,8 @@ const CONTACT_FIELDS = [
 ];
 
 /**
- * @param {Table} table
- * @param {StoredEntity} row
+ * @param {Tables["setAside"]} table
+ * @param {Row} row
  * @param {unknown} [current] The value in the cluster.
  */
 export function setAside(table, { collection, key, value }, current) {
@@ -57,11 +57,11 @@ export function setAside(table, { collection, key, value }, current) {
 
 /**
  * Removes the retained deletions whose records the copy has, and returns the last of each.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {{ collection: string, prefix: string }} scope
  */
 export async function takeUndoneDeletions({ counts, entities }, { collection, prefix }) {
-  /** @type {Map<string, { deletion: PendingEdit, version?: string }>} */
+  /** @type {Map<string, { deletion: RetainedEdit, version?: string }>} */
   const undone = new Map();
   for (const deletion of await counts.list()) {
     if (isCount(deletion) || deletion.collection !== collection) continue;
@@ -77,7 +77,7 @@ export async function takeUndoneDeletions({ counts, entities }, { collection, pr
 /**
  * Sets aside the deletions whose records a full read has brought back. Each keeps its time and its
  * version, so it deletes nothing that others have written since.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {{ collection: string, prefix: string }} scope
  */
 export async function setAsideDeletions(tables, scope) {
@@ -92,7 +92,7 @@ export async function setAsideDeletions(tables, scope) {
   }
 }
 
-/** @param {string} collection @param {any} ours @param {any} theirs */
+/** @param {string} collection @param {any} ours @param {any} theirs @returns {Omit<Edit, "collection" | "key"> | false | undefined} */
 function restoringOperation(collection, ours, theirs) {
   switch (collection) {
     case "maps":
@@ -122,7 +122,7 @@ function restoringOperation(collection, ours, theirs) {
   }
 }
 
-/** Returns the merge patch from `before` to `after`, unless they are equal. @param {object} before @param {object} after @returns {object | undefined} */
+/** Returns the merge patch from `before` to `after`, unless they are equal. @param {object} before @param {object} after @returns {Edit["patch"]} */
 function diff(before, after) {
   const changes = Object.keys({ ...before, ...after }).flatMap((name) => {
     const old = memberOf(before, name);

@@ -8,9 +8,9 @@ import { throwIfAborted } from "../../platform.js";
 import { entityOf, indexRange } from "../database.js";
 import { isRemoval, requestForm } from "../edits.js";
 import { noteMissing } from "../own_edits.js";
-import { isCount, isMerged, MAX_EDITS } from "../queue.js";
+import { isCount, isMerged, MAX_EDITS, readRecent } from "../queue.js";
 import { fitting, groupsOf, readDue, requestBytes, splitLinked, takeRequest } from "./request.js";
-import { isExpired, readRecent, storeResults } from "./results.js";
+import { isExpired, storeResults } from "./results.js";
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
 /** @import { Database } from "../database.js" */
@@ -213,12 +213,13 @@ export class Uploader {
         },
       );
       if (!cursor) return;
+      const counts = next.filter((edit) => isCount(edit) && !isExpired(edit));
       await this.#repeat(
-        next.filter((edit) => isCount(edit) && !isExpired(edit)),
+        counts.map((count) => ({ ...count, state: "sent" })),
         0,
       );
       await this.#database.write(["meta"], ({ meta }) =>
-        meta.put(next.length ? next.at(-1).seq + 1 : 0, "countCursor"),
+        meta.put(next.length ? next[next.length - 1].seq + 1 : 0, "countCursor"),
       );
     }
   }

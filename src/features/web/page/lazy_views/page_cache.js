@@ -51,7 +51,6 @@ const NESTED = [
   "../client/copy/app/files/attachment",
   "../client/copy/app/files/sha256",
   "../client/copy/sync/contact_change",
-  "../client/copy/sync/deferred",
   "../client/copy/sync/deleted",
   "../client/copy/sync/download",
   "../client/copy/sync/enqueue",
@@ -65,7 +64,9 @@ const NESTED = [
   "../client/copy/sync/request",
   "../client/copy/sync/results",
   "../client/copy/sync/set_aside",
+  "../client/copy/sync/store_page",
   "../client/copy/sync/transfer_size",
+  "../client/copy/sync/transitions",
   "../client/copy/sync/upload",
   "../client/copy/app/where",
 ];

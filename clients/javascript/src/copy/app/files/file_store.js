@@ -8,7 +8,7 @@ import { rangeOf } from "../../database.js";
 import { cacheId, partIndexes } from "./attachment.js";
 
 /** @import { Attachment } from "../../../types.js" */
-/** @import { Database, Table } from "../../database.js" */
+/** @import { Database, Tables } from "../../database.js" */
 
 /**
  * @typedef {object} Entry
@@ -46,9 +46,9 @@ export const isUnsent = ({ sentAt, isDiscarded }) => !sentAt && !isDiscarded;
 export const cacheCost = (size) => Math.max(size, MIN_ENTRY_BYTES);
 
 /**
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {Attachment} attachment
- * @param {Uint8Array[]} content
+ * @param {Uint8Array<ArrayBuffer>[]} content
  */
 export function addUpload({ files, parts, uploads }, attachment, content) {
   const id = cacheId(attachment);
@@ -58,7 +58,7 @@ export function addUpload({ files, parts, uploads }, attachment, content) {
   for (const [index, part] of content.entries()) parts.put(part, [id, index]);
 }
 
-/** @param {Record<string, Table>} tables @param {string} id */
+/** @param {Tables} tables @param {string} id */
 function removeFile({ files, parts, uploads }, id) {
   files.delete(id);
   uploads.delete(id);
@@ -68,7 +68,7 @@ function removeFile({ files, parts, uploads }, id) {
 /**
  * The first parts of a file that exceeds the quota have filled that quota. So the nodes must delete
  * them too.
- * @param {Record<string, Table>} tables
+ * @param {Tables} tables
  * @param {string} id
  */
 async function discardFile(tables, id) {
@@ -156,9 +156,9 @@ export class FileStore {
   /** @param {string} id */
   release(id) {
     return this.#write(async ({ files }) => {
-      const { claim, ...entry } = (await files.get(id)) ?? {};
-      if (claim?.owner !== this.#owner) return;
-      if (entry.bytes || entry.isComplete) files.put(entry);
+      const entry = await files.get(id);
+      if (entry?.claim?.owner !== this.#owner) return;
+      if (entry.bytes || entry.isComplete) files.put({ ...entry, claim: undefined });
       else files.delete(id);
     });
   }
@@ -167,7 +167,7 @@ export class FileStore {
    * Stores the next part of a download.
    * @param {string} id
    * @param {number} index
-   * @param {Uint8Array} part
+   * @param {Uint8Array<ArrayBuffer>} part
    */
   append(id, index, part) {
     return this.#write(async ({ files, parts }) => {
@@ -262,7 +262,7 @@ export class FileStore {
   /**
    * Progress needs no sync of the disk: after a power cut, a part is only moved again.
    * @template T
-   * @param {(tables: Record<string, Table>) => T | Promise<T>} run
+   * @param {(tables: Tables) => T | Promise<T>} run
    * @param {"strict" | "relaxed"} [durability]
    */
   #write(run, durability = "relaxed") {
