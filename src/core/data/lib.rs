@@ -86,7 +86,7 @@ pub use request::{
     clients::Clients,
     limits::ClientLimits,
     long_read::{LongReads, begin_remote_read, replica_read},
-    preconditions::{ListedTag, Preconditions, Tags},
+    preconditions::{Preconditions, Tags},
     rights::Rights,
     tag::Tag,
     tracker::{TrackedWrites, WriteTracker},

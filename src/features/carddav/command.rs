@@ -128,7 +128,7 @@ pub(crate) fn sent_tag(preconditions: &Preconditions) -> Option<CardTag> {
     let Some(Tags::Listed(tags)) = &preconditions.if_match else {
         return None;
     };
-    tags.iter().find_map(|tag| CardTag::from_text(&tag.text))
+    tags.iter().find_map(|tag| CardTag::from_text(tag))
 }
 
 /// Returns `tag` as it is sent in a header.

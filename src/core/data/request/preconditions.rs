@@ -19,27 +19,17 @@ impl Tag {
 pub enum Tags {
     /// Any tag: the entity exists.
     Any,
-    /// One of these tags. A weak tag says only that two representations mean the same.
-    Listed(Vec<ListedTag>),
-}
-
-/// A tag in a precondition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListedTag {
-    /// Whether it is weak.
-    pub is_weak: bool,
-    /// Its text, without quotes.
-    pub text: String,
+    /// One of these tags, without their quotes.
+    Listed(Vec<String>),
 }
 
 impl Tags {
-    /// Returns true if one of the tags is `current`. A weak tag counts only if `allows_weak`.
-    fn contain(&self, current: Option<&Tag>, allows_weak: bool) -> bool {
+    /// Returns true if one of the tags is `current`.
+    fn contain(&self, current: Option<&Tag>) -> bool {
         let (Self::Listed(tags), Some(current)) = (self, current) else {
             return current.is_some();
         };
-        let mut tags = tags.iter().filter(|tag| allows_weak || !tag.is_weak);
-        tags.any(|tag| tag.text == current.text())
+        tags.iter().any(|tag| tag == current.text())
     }
 }
 
@@ -58,10 +48,8 @@ impl Preconditions {
     /// The precondition that the entity has `tag`.
     #[must_use]
     pub fn matching(tag: &Tag) -> Self {
-        let is_weak = false;
-        let text = tag.text().to_owned();
         Self {
-            if_match: Some(Tags::Listed(vec![ListedTag { is_weak, text }])),
+            if_match: Some(Tags::Listed(vec![tag.text().to_owned()])),
             ..Self::default()
         }
     }
@@ -90,9 +78,7 @@ impl Preconditions {
     /// Checks that the entity has one of the tags that it must have.
     pub fn check_match(&self, current: Option<&Tag>) -> Result<(), ServiceError> {
         match &self.if_match {
-            Some(tags) if !tags.contain(current, false) => {
-                Err(failed("If-Match", current.cloned()))
-            }
+            Some(tags) if !tags.contain(current) => Err(failed("If-Match", current.cloned())),
             Some(_) | None => Ok(()),
         }
     }
@@ -102,7 +88,7 @@ impl Preconditions {
     #[must_use]
     pub fn is_unchanged(&self, current: Option<&Tag>) -> bool {
         let tags = self.if_none_match.as_ref();
-        tags.is_some_and(|tags| tags.contain(current, true))
+        tags.is_some_and(|tags| tags.contain(current))
     }
 }
 
@@ -115,27 +101,14 @@ fn failed(condition: &'static str, current: Option<Tag>) -> ServiceError {
 mod tests {
     use super::*;
 
-    fn listed(is_weak: bool, text: &str) -> Tags {
-        let text = text.to_owned();
-        Tags::Listed(vec![ListedTag { is_weak, text }])
-    }
-
     #[test]
-    fn a_weak_tag_matches_no_write() {
-        let current = || Ok(Some(Tag::new("a".to_owned())));
-        let weak = Preconditions {
-            if_match: Some(listed(true, "a")),
-            if_none_match: None,
-            lease: None,
+    fn a_write_needs_the_current_tag() {
+        let check = |current: Option<&str>| {
+            let condition = Preconditions::matching(&Tag::new("a".to_owned()));
+            condition.check_write(|| Ok(current.map(|text| Tag::new(text.to_owned()))))
         };
-        assert!(weak.check_write(current).is_err());
-        let strong = Preconditions {
-            if_match: Some(listed(false, "a")),
-            if_none_match: None,
-            lease: None,
-        };
-        assert!(strong.check_write(current).is_ok());
-        assert!(strong.check_write(|| Ok(None)).is_err());
+        let results = [Some("a"), Some("b"), None].map(|current| check(current).is_ok());
+        assert_eq!(results, [true, false, false]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::{
     extract::{MatchedPath, NestedPath, Request, State},
     http::StatusCode,
+    http::header::CACHE_CONTROL,
     middleware::Next,
     response::Response,
 };
@@ -14,7 +15,11 @@ use grapevine_telemetry::traces::RequestSpan;
 use crate::{
     live::events,
     request::path_prefix::{extend_prefix, path_prefix, prefix_location},
-    server::{Encrypted, headers::add_security_headers, request_id},
+    server::{
+        Encrypted,
+        headers::{NO_STORE, add_security_headers, forbids_storing},
+        request_id,
+    },
     state::HttpState,
 };
 
@@ -40,6 +45,7 @@ pub(crate) async fn observe(
     let sends_hsts = state.tls.is_some()
         && !state.has_own_certificate
         && request.extensions().get() == Some(&Encrypted);
+    let forbids_storing = forbids_storing(request.headers());
     let origin = state.allowed_origin(request.headers());
     let preflight = state
         .cors
@@ -54,6 +60,9 @@ pub(crate) async fn observe(
         response
     };
 
+    if forbids_storing {
+        response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
+    }
     if let RequestId::Given(id) = &id {
         request_id::put(id, response.headers_mut());
     }

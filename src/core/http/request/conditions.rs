@@ -5,7 +5,7 @@ use axum::{
     response::Response,
 };
 use grapevine_crdt::raw::Fence;
-use grapevine_service::{ListedTag, Preconditions, ServiceError, Tag, Tags};
+use grapevine_service::{Preconditions, ServiceError, Tag, Tags};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
@@ -87,18 +87,16 @@ fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {
             rest = more.trim_start();
             continue;
         }
-        let weak = rest.strip_prefix("W/");
-        let quoted = weak.unwrap_or(rest);
+        // A proxy weakens a tag when it compresses. Our tags name the stored data, and not the bytes
+        // of a response, so such a tag is still exact, although RFC 9110 would let it match no write.
+        let quoted = rest.strip_prefix("W/").unwrap_or(rest);
         let opaque = quoted.strip_prefix('"').ok_or_else(malformed)?;
         let (tag, after) = opaque.split_once('"').ok_or_else(malformed)?;
         if tags.len() == MAX_TAGS {
             let detail = format!("at most {MAX_TAGS} entity tags are allowed");
             return Err(ServiceError::malformed(name.as_str(), detail));
         }
-        tags.push(ListedTag {
-            is_weak: weak.is_some(),
-            text: tag.to_owned(),
-        });
+        tags.push(tag.to_owned());
         rest = after.trim_start();
         if !rest.is_empty() && !rest.starts_with(',') {
             return Err(malformed());
@@ -146,14 +144,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_are_read_with_their_strength() {
+    fn a_tag_that_a_proxy_has_weakened_counts_as_it_was() {
         let read = read_texts(Some("\"b\", W/\"a\"".to_owned()), Some("*".to_owned()));
         let read = read.expect("two conditions");
-        let listed = |is_weak, text: &str| ListedTag {
-            is_weak,
-            text: text.to_owned(),
-        };
-        let tags = vec![listed(false, "b"), listed(true, "a")];
+        let tags = vec!["b".to_owned(), "a".to_owned()];
         assert_eq!(read.if_match, Some(Tags::Listed(tags)));
         assert_eq!(read.if_none_match, Some(Tags::Any));
     }

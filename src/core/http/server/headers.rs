@@ -29,10 +29,16 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 const SAME_ORIGIN: HeaderValue = HeaderValue::from_static("same-origin");
 /// A response with an entity tag may be cached, but must be revalidated each time.
 const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
-const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 /// Two years. Without `includeSubDomains`, because this node cannot decide for other services of
 /// the host.
 const TLS_ONLY: HeaderValue = HeaderValue::from_static("max-age=63072000");
+
+/// Returns true if a request says `no-store`. The response repeats that, because the HTTP cache of a
+/// phone may look only there.
+pub(crate) fn forbids_storing(request: &HeaderMap) -> bool {
+    request.get(CACHE_CONTROL) == Some(&NO_STORE)
+}
 
 /// Adds the headers to a response. Values that the handler set stay.
 pub(crate) fn add_security_headers(headers: &mut HeaderMap, sends_hsts: bool) {
