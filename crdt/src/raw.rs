@@ -56,8 +56,8 @@ pub use malformed::Malformed;
 pub use observation::Observation;
 pub use offline_write::{FieldOutcome, OfflineWrite};
 pub use or_map::{
-    Deadline, Entry, Eraser, GenerationId, LazyOrMap, LiveField, OrMapView, OrMapWrite, Part, Path,
-    SharedLifetimes,
+    Deadline, EarlierEdits, Entry, Eraser, GenerationId, LazyOrMap, LiveField, OrMapView,
+    OrMapWrite, Part, Path, SharedLifetimes,
 };
 pub use pn_counter::{
     Acceptance, CounterError, Direction, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES,

@@ -1483,6 +1483,11 @@ export interface EditBody {
     [k: string]: unknown;
   };
   /**
+   * In a map: true if another node may have an earlier edit of the client, which this node does
+   * not get. The client's edits then replace that one too. They need ids of UUID version 8.
+   */
+  supersedes?: boolean;
+  /**
    * The value to store, as text. Give either this or `base64`.
    */
   text?: string;
@@ -2587,11 +2592,16 @@ export interface MergeResult {
    */
   status: string;
   /**
+   * True if the edit is rejected because its group has too much data, or takes too long. Smaller
+   * groups may pass.
+   */
+  too_large?: boolean;
+  /**
    * The new version of the entity, for the client's next edit.
    */
   version?: string;
   /**
-   * The reason why the edit was rejected, or is over the quota.
+   * The reason why the edit was rejected, is over the quota, or must wait.
    */
   why?: string;
 }

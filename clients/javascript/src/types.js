@@ -167,7 +167,7 @@
  * @property {string} [content_type]
  */
 /**
- * @typedef {object} EditDetails What a copy adds to an edit. The first eight go to a node.
+ * @typedef {object} EditDetails What a copy adds to an edit. The first nine go to a node.
  * @property {string} id
  * @property {string} at
  * @property {number} [first_sent] The time of the first request that may have brought it to a node.
@@ -176,6 +176,7 @@
  * @property {string[][]} [creates]
  * @property {number} [not_after]
  * @property {string} [own_since]
+ * @property {boolean} [supersedes] Another node may have an earlier edit that is not sent again.
  * @property {number} seq Its position in the queue.
  * @property {string} [batch] Is equal for the edits of one call of `batch`.
  * @property {number} [firstSeq] The `seq` of the record's first edit with this version.

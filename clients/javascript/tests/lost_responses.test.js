@@ -23,7 +23,6 @@ globalThis.fetch = (input, init) => {
 
 /** A local copy with one key, behind a load balancer and a bad network. */
 class Device {
-  key = uuid();
   /** @type {string[]} What has happened, for the message of a failure. */
   log = [];
   /** @type {RequestInit[]} The requests that are still on their way. */
@@ -34,7 +33,8 @@ class Device {
   copy = /** @type {any} */ (undefined);
 
   /** @param {string} collection */
-  constructor(collection) {
+  constructor(collection, prefix = "") {
+    this.key = prefix + uuid();
     this.collection = collection;
     this.model = new Dictionary(collection);
     devices.set(this.key, this);
@@ -165,6 +165,82 @@ for (const layout of [[], ["--replication-factor", "2"]])
         await Promise.all(histories.map(run));
       }
       await finish(histories.map(({ device }) => device));
+    });
+
+    /** Separates all nodes. Each gets a schema that refuses other words. @param {string} prefix @param {string[][]} words */
+    async function separate(prefix, words) {
+      for (const name of ["node-1", "node-2"]) await cluster.cut(name);
+      for (const [index, nodes] of cluster.urls.entries()) {
+        const field = { not: { enum: ["", ...words[index]] } };
+        await new Grapevine({ nodes }).schemas.put(prefix, { properties: { a: field, b: field } });
+      }
+    }
+
+    /** @param {string} prefix @param {Device[]} all */
+    async function finishWithoutSchema(prefix, all) {
+      await cluster.heal();
+      await new Grapevine({ nodes: cluster.urls[0] }).schemas.delete(prefix);
+      await finish(all);
+    }
+
+    test("so do those with refusals, corrections and separated nodes", { skip: layout.length > 0 }, async () => {
+      const faults = ["none", "none", "lost request", "lost response", "lost response", "lost download"];
+      await separate("strict-", [["four"], ["four", "three"], ["four"]]);
+      const all = Array.from({ length: HISTORIES }, () => new Device("maps", "strict-"));
+      const histories = all.map(async (device, index) => {
+        const choose = seededChoice(SEED + index);
+        device.log.push(`SEED=${SEED + index} with ${cluster.urls}`);
+        await device.reload();
+        for (let step = 0; step < STEPS; step++) {
+          await device.edit(device.model.randomEdit(choose));
+          for (let left = choose([0, 1, 1, 2]); left > 0; left--) await device.sync(choose(cluster.urls), choose(faults));
+        }
+        if (choose([true, false])) await device.edit({ op: "delete" });
+        await device.sync(choose(cluster.urls));
+      });
+      await Promise.all(histories);
+      await finishWithoutSchema("strict-", all);
+    });
+
+    test("a deletion or a removal cancels the edits of its copy on other nodes", { skip: layout.length > 0 }, async () => {
+      const [a, b] = cluster.urls;
+      const patch = (patch) => ({ op: "patch", patch });
+      const stories = [
+        // A has the creation. B refuses it, so the correction gets a new id.
+        [patch({ a: "bad", b: "x" }), [a, "lost response"], [b], patch({ a: "good" }), [b, "lost response"], [b]],
+        // A has the corrected creation, and B refuses the next save.
+        [patch({ a: "" }), [a], patch({ a: "bad", b: "x" }), [a, "lost response"], patch({ b: "" }), [b], patch({ b: "y" })],
+        // A has confirmed the creation, but B refuses its repeat.
+        [patch({ a: "bad", b: "x" }), [a, "lost download"]],
+      ];
+      await separate("story-", [[], ["bad"], []]);
+      const all = [];
+      for (const story of stories)
+        for (const last of [{ op: "delete" }, patch({ a: null })]) {
+          const device = new Device("maps", "story-");
+          all.push(device);
+          await device.reload();
+          for (const step of [...story, last, [b]]) await (step.op ? device.edit(step) : device.sync(...step));
+        }
+      await finishWithoutSchema("story-", all);
+    });
+
+    test("the deletion of an own record that somebody has replaced is a concurrent one", async () => {
+      await cluster.heal();
+      const [node] = cluster.urls;
+      const { maps } = new Grapevine({ nodes: node });
+      const device = new Device("maps");
+      await device.reload();
+      await device.edit({ op: "patch", patch: { a: "mine" } });
+      await device.sync(node, "lost download");
+      await cluster.heal();
+      await maps.put(device.key, { b: "theirs" });
+      await cluster.heal();
+      await device.edit({ op: "delete" });
+      await until(() => device.sync(node), "the deletion is sent");
+      device.model.value = { b: "theirs" };
+      await device.checkCopy();
+      await finish([device]);
     });
 
     /** Returns a key that the first two nodes store, so that each can apply an edit while the first is cut off. */

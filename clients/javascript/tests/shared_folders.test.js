@@ -457,3 +457,39 @@ test("a copy follows 50 folders, and refuses one more", async (t) => {
   await bob.untilFolder(ann.board(), "denied");
   assert(bob.traffic.every((url) => encodeURI(url).length < 8_000));
 });
+
+test("a count that may have arrived is not shown twice after its user has become a reader", async (t) => {
+  const { bob, board, share } = await sharedBoard(t);
+  const key = `${board}count`;
+  bob.connect(0, "lost response");
+  await bob.copy.counter(key).increment(5);
+  await assert.rejects(bob.copy.sync());
+  bob.connect(0, "offline");
+  await share("read");
+  bob.connect();
+  await untilSynced(bob.copy);
+  assert.deepEqual([await refusals(bob.copy), (await bob.copy.get("counters", key)).value], [["rejected"], 5]);
+  await share("write");
+  await until(() => bob.copy.sync().then(() => bob.copy.state.refused === 0), "the count is confirmed");
+  assert.equal((await bob.copy.get("counters", key)).value, 5);
+});
+
+test("ticks in a large record arrive, although a node has no time for all of them at once", async (t) => {
+  const ann = await new User(t, site.cluster).open();
+  const prefix = `users/${ann.name}/lists/`;
+  const entry = { type: "object", properties: { done: { type: "boolean" } } };
+  await site.admin().schemas.put(prefix, { properties: { entries: { additionalProperties: entry } }, "x-indexes": ["title"] });
+  const entries = Object.fromEntries(Array.from({ length: 5_000 }, (_, number) => [`e${number}`, { done: false }]));
+  await site.admin().maps.put(`${prefix}1`, { title: "Stock", entries });
+  await untilSynced(ann.copy);
+  ann.connect(0, "offline");
+  const lists = ann.copy.collection(prefix);
+  const form = lists.form(await lists.get("1"));
+  const ticks = Number(process.env.TICKS ?? 100);
+  for (let number = 0; number < ticks; number++) await form.save({ entries: { [`e${number}`]: { done: true } } });
+  ann.connect();
+  await untilSynced(ann.copy, 300);
+  assert.deepEqual(await refusals(ann.copy), []);
+  const stored = Object.values((await site.admin().maps.get(`${prefix}1`)).entries);
+  assert.equal(stored.filter(({ done }) => done).length, ticks);
+});

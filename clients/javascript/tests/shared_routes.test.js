@@ -394,7 +394,7 @@ test("a node that has accepted JWTs stays closed without their settings", async 
 
 test("a leaf whose scope lacks the guard responds with 503, and no denial", async (t) => {
   const { cluster, admin } = await startWithGuard(t, { members: { "sub:bob": "read" } });
-  const { invitation } = await admin.cluster.invite({ kind: "leaf", read: ["users/ann/boards/7/"], write: ["shops/{name}/"] });
+  const { invitation } = await admin.cluster.invite({ kind: "leaf", read: ["users/ann/boards/7/"], write: ["users/bob/"] });
   const leaf = await cluster.join("oslo", invitation);
   await until(async () => (await admin.cluster.converged({ wait: 5 })).converged, "the nodes agree", 60);
   await leaf.kill();
@@ -404,6 +404,15 @@ test("a leaf whose scope lacks the guard responds with 503, and no denial", asyn
     const query = { prefix: "users/ann/boards/7/", shares: path !== "/v1/maps" || undefined };
     await assert.rejects(bob.open("GET", path, { query }), { status: 503 });
   }
+  // In a merge, only the edits of that folder wait, with their groups.
+  const edits = [["users/ann/boards/7/1", "a"], ["users/bob/1", "a"], ["users/bob/2"], ["users/ann/1"]];
+  const json = { now: Date.now(), edits: edits.map(([key, group]) => ({ ...edit(key, { text: "new" }), group })) };
+  const { results } = await bob.request("POST", "/v1/merge", { json });
+  assert.deepEqual(
+    results.map(({ status }) => status),
+    ["behind", "behind", "applied", "rejected"],
+  );
+  assert.match(results[0].why, /outside the scope/);
 });
 
 test("a damaged guard gives 503, and no denial", async (t) => {

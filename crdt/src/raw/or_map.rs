@@ -32,6 +32,7 @@ mod clean_up;
 mod compaction;
 mod corrections;
 mod creation;
+mod earlier_edits;
 mod entry;
 mod erasure;
 mod further_slots;
@@ -56,6 +57,7 @@ mod write_values;
 
 pub(crate) use crate::primitives::Count;
 pub(crate) use corrections::{Correction, Corrections};
+pub use earlier_edits::EarlierEdits;
 pub use entry::Entry;
 pub use erasure::Eraser;
 pub(crate) use further_slots::{further_slot_bytes, further_slots_bytes};

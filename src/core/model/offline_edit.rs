@@ -121,6 +121,8 @@ pub struct OfflineEdit {
     pub follows: Option<Uuid>,
     /// The client's edits before this one count as seen only if the version has them.
     pub own_since: Option<Uuid>,
+    /// True if an earlier edit of the client may be on another node, and does not come here.
+    pub supersedes: bool,
     operation: Arc<dyn OfflineOperation>,
 }
 
@@ -230,6 +232,7 @@ impl OfflineEdit {
             not_after_ms: None,
             follows: None,
             own_since: None,
+            supersedes: false,
             operation,
         }
     }
@@ -295,6 +298,16 @@ impl OfflineEdit {
             stored.join(&last_dots.iter().map(|dot| (dot.replica, dot.seq)).collect());
             self.version.lacking(&stored) > 0
         }
+    }
+
+    /// Returns the edit for a record that its client may only create, and in which it so may cancel
+    /// nothing.
+    #[must_use]
+    pub fn for_immutable(&self) -> Option<Self> {
+        self.supersedes.then(|| Self {
+            supersedes: false,
+            ..self.clone()
+        })
     }
 
     /// Applies the edit. Returns the cells of the write, and the result.

@@ -52,7 +52,7 @@ pub use local::{
 };
 pub use local_node::LocalNode;
 pub use quota::{QuotaUsage, Quotas, deletions::Allowances};
-pub use reads::shares::{check_shares_in, retry_edits};
+pub use reads::shares::{UnreadGuard, check_shares_in, retry_edits};
 pub use reads::{
     Reads, ViewSource,
     conflicts::Conflicts,

@@ -54,7 +54,7 @@ impl Forgetful {
         let caller = caller.expect("access is open");
         let edits = std::slice::from_ref(edit);
         let offline_edits = &self.service.offline_edits;
-        let merged = offline_edits.merge(&caller, Session::default(), 0, edits);
+        let merged = offline_edits.merge(&caller, Session::default(), 0, edits, &[]);
         let (mut merged, _) = merged.await.expect("the edit is merged");
         let result = merged.results.remove(0);
         (result.status, result.version)

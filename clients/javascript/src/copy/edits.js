@@ -79,8 +79,19 @@ export function requestForm(stored) {
 export function checkEdit(given) {
   /** @type {PendingEdit} */
   const json = readJson(writeJson(given));
-  const { id, at, first_sent, version, base, creates, not_after, own_since, group, ...edit } =
-    requestForm(json);
+  const {
+    id,
+    at,
+    first_sent,
+    version,
+    base,
+    creates,
+    not_after,
+    own_since,
+    supersedes,
+    group,
+    ...edit
+  } = requestForm(json);
   delete Object(edit.contact).versions;
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
@@ -191,6 +202,8 @@ function editedValue(value, edit) {
     case "contacts patch":
       return value && { ...withPending(value, edit), ...patchContact(value, edit), updated_at: at };
     case "counters increment":
+      // Downloads go on after a refusal, so the value may already contain this count.
+      if (edit.refusal && edit.mayHaveArrived) return value ?? { key, value: 0 };
       return { key, value: exactInteger(BigInt(value?.value ?? 0) + BigInt(by)) };
     case "kv put":
       return {

@@ -85,3 +85,9 @@ export async function readRecent(meta) {
   const oldestMs = Date.now() - MAX_RECENT_MS;
   return ((await meta.get("recent")) ?? []).filter(({ mergedMs = 0 }) => mergedMs > oldestMs);
 }
+
+/** Returns the last merged edits that no download has followed. @param {Meta} meta */
+export async function readUnconfirmed(meta) {
+  const [recent, downloaded] = await Promise.all([readRecent(meta), meta.get("downloaded")]);
+  return recent.slice(recent.findIndex(({ id }) => id === downloaded) + 1);
+}

@@ -1,6 +1,7 @@
 //! How an observed-remove map is laid out in an entity: the keys of its fields, and their cells.
 
 use super::{
+    earlier_edits::EarlierEdits,
     part::{Content, Part},
     path::{self, Path},
 };
@@ -174,13 +175,28 @@ pub(super) fn cleared_key() -> FieldKey {
     FieldKey::Attribute("cleared".to_owned())
 }
 
-pub(super) fn cancellation_key(dot: Dot) -> FieldKey {
-    FieldKey::Attribute(format!("-{}", dot_text(dot)))
+/// The key of a cancellation also names the `earlier` edits that it cancels, if any. A nested one has
+/// paths in the place of fields.
+pub(super) fn cancellation_key(
+    dot: Dot,
+    earlier: Option<&EarlierEdits>,
+    is_nested: bool,
+) -> FieldKey {
+    let edits = earlier.map_or_default(|EarlierEdits { client, numbers }| {
+        format!(" {client} {} {}", numbers.start, numbers.end)
+    });
+    let end = if is_nested { PATH_PREFIX } else { "" };
+    FieldKey::Attribute(format!("-{}{edits}{end}", dot_text(dot)))
 }
 
-/// Returns the key for a cancellation that has paths in the place of fields.
-pub(super) fn nested_cancellation_key(dot: Dot) -> FieldKey {
-    FieldKey::Attribute(format!("-{}{PATH_PREFIX}", dot_text(dot)))
+/// Reads the edits in a result of [`cancellation_key`].
+pub(super) fn cancelled_edits(key: &FieldKey) -> Option<EarlierEdits> {
+    let text = key.attribute()?.trim_end_matches(PATH_PREFIX);
+    let mut words = text.split(' ').skip(1).map(str::to_owned);
+    Some(EarlierEdits {
+        client: words.next()?,
+        numbers: words.next()?..words.next()?,
+    })
 }
 
 pub(super) fn is_nested_cancellation(key: &FieldKey) -> bool {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Content, Entry, OrMapView, OrMapWrite, Path,
-    keys::{content, is_nested_cancellation, mask_key},
+    keys::{cancelled_edits, content, is_nested_cancellation, mask_key},
     part::{TaggedValue, ValueId},
     path,
     view::Mask,
@@ -73,10 +73,16 @@ impl<'a> OrMapView<'a> {
         let mut cancelled = BTreeSet::new();
         for (key, cancellation) in self.cancellations.clone() {
             let observation = &cancellation.observation;
+            let own = cancelled_edits(key).map_or_default(|edits| edits.writes(self.entity));
+            // The time protects later writes from a version that names dots of the future.
+            let is_observed = |entry: &Entry<'_>| {
+                let Cell { dot, rank, .. } = entry.cell;
+                own.contains(dot) || (observation.covers(*dot) && rank.time() <= observation.time)
+            };
             for scope in &cancellation.fields {
                 let path = scope.as_deref().map(|text| cancelled_path(key, text));
                 self.cancel_observed_increments(path.as_ref(), observation);
-                let entries = self.observed_entries(path, observation);
+                let entries = self.observed_entries(path, is_observed);
                 cancelled.extend(entries.iter().map(|entry| (entry.key, entry.cell.dot)));
             }
         }
@@ -92,12 +98,8 @@ impl<'a> OrMapView<'a> {
     fn observed_entries(
         &mut self,
         path: Option<Path<'a>>,
-        observation: &Observation,
+        is_observed: impl Fn(&Entry<'_>) -> bool,
     ) -> Vec<Entry<'a>> {
-        // The time protects later writes from a version that names dots of the future.
-        let is_observed = |entry: &Entry<'_>| {
-            observation.covers(entry.cell.dot) && entry.cell.rank.time() <= observation.time
-        };
         let Some(path) = path else {
             return self.all_entries().copied().filter(is_observed).collect();
         };

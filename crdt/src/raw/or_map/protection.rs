@@ -5,7 +5,7 @@
 
 use super::{
     Content, Deadline, Generation, OrMapView, OrMapWrite, Part,
-    keys::{field_name, lifetimes_key},
+    keys::{cancelled_edits, field_name, lifetimes_key},
     masks::cancelled_path,
 };
 use crate::raw::{FieldCell, FieldKey, Value};
@@ -83,7 +83,7 @@ impl OrMapWrite<'_> {
                     let scope = scope.as_deref();
                     scope.is_none_or(|text| !is_selected(cancelled_path(field, text).field()))
                 });
-                return !cancellation.fields.is_empty();
+                return !cancellation.fields.is_empty() || cancelled_edits(field).is_some();
             }
             !field.map_field().is_some_and(&is_selected)
         });

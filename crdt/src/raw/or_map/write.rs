@@ -3,11 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Count, Deadline, Generation, OrMapView,
-    keys::{
-        cancellation_key, cleared_key, content, lifetimes_key, nested_cancellation_key,
-        register_key, slot_key,
-    },
+    Count, Deadline, EarlierEdits, Generation, OrMapView,
+    keys::{cancellation_key, cleared_key, content, lifetimes_key, register_key, slot_key},
     lifetimes::GenerationId,
     part::{Cancellation, Content},
     slot::Slot,
@@ -19,7 +16,7 @@ use crate::raw::{
 
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
 /// A further edit cancels only what the replica has.
-const MAX_PENDING_EDITS: usize = 64;
+pub(super) const MAX_PENDING_EDITS: usize = 64;
 
 /// One write to an [`OrMapView`]. It has observed all that the replica has, unless it is
 /// [offline](Self::offline).
@@ -44,6 +41,8 @@ pub struct OrMapWrite<'a> {
     cells: Vec<FieldCell>,
     /// For an offline edit whose client has read more than this replica has.
     pub(super) cancellation: Option<Cancellation>,
+    /// The edits of the same client that it cancels too.
+    pub(super) earlier_edits: Option<EarlierEdits>,
     /// The paths below the fields for that cancellation.
     pub(super) cancelled_paths: BTreeSet<Option<String>>,
 }
@@ -66,6 +65,7 @@ impl OrMapView<'_> {
             cancelled_paths: BTreeSet::new(),
             cells: Vec::new(),
             cancellation: None,
+            earlier_edits: None,
         }
     }
 }
@@ -316,11 +316,12 @@ impl<'a> OrMapWrite<'a> {
         }) = self.cancellation.take()
         {
             let paths = core::mem::take(&mut self.cancelled_paths);
-            for (key, fields) in [
-                (cancellation_key(self.dot), fields),
-                (nested_cancellation_key(self.dot), paths),
-            ] {
-                if !fields.is_empty() {
+            let earlier = self.earlier_edits.take();
+            // Even without a field, it tells the client's later removals that edits may be missing.
+            let is_note = earlier.is_some() && paths.is_empty();
+            for (is_nested, fields) in [(false, fields), (true, paths)] {
+                if !fields.is_empty() || (is_note && !is_nested) {
+                    let key = cancellation_key(self.dot, earlier.as_ref(), is_nested);
                     let observation = observation.clone();
                     let cancellation = Box::new(Cancellation {
                         observation,

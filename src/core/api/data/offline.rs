@@ -60,6 +60,10 @@ pub struct EditOptions {
     /// earlier edits of the client count as seen.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_since: Option<String>,
+    /// In a map: true if another node may have an earlier edit of the client, which this node does
+    /// not get. The client's edits then replace that one too. They need ids of UUID version 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub supersedes: bool,
     /// The client's estimate of `at` by the clocks of the nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Value>,
@@ -70,7 +74,7 @@ pub struct EditOptions {
 
 impl EditOptions {
     /// The names of the fields in JSON.
-    pub const NAMES: [&str; 10] = [
+    pub const NAMES: [&str; 11] = [
         "id",
         "at",
         "first_sent",
@@ -79,6 +83,7 @@ impl EditOptions {
         "base",
         "follows",
         "own_since",
+        "supersedes",
         "not_after",
         "group",
     ];
@@ -128,7 +133,11 @@ pub struct MergeResult {
     /// its conflicts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
-    /// The reason why the edit was rejected, or is over the quota.
+    /// True if the edit is rejected because its group has too much data, or takes too long. Smaller
+    /// groups may pass.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub too_large: bool,
+    /// The reason why the edit was rejected, is over the quota, or must wait.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub why: Option<String>,

@@ -236,8 +236,12 @@ impl OfflineCommand {
         let own = lock(&self.own);
         let judge = context.judge(&self.edit.target)?;
         let is_guard = context.folders.is_guard(&self.edit.target);
-        let of_guard = is_guard.then(|| self.edit.for_guard()).flatten();
-        let (cells, mut outcome) = of_guard.as_ref().unwrap_or(&self.edit).apply(MergeContext {
+        let adapted = if judge.is_immutable() {
+            self.edit.for_immutable()
+        } else {
+            is_guard.then(|| self.edit.for_guard()).flatten()
+        };
+        let (cells, mut outcome) = adapted.as_ref().unwrap_or(&self.edit).apply(MergeContext {
             entity: edit.entity,
             frontier: edit.frontier,
             vector: edit.vector,

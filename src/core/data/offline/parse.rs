@@ -93,6 +93,7 @@ impl Features {
         if let Some(id) = &options.own_since {
             edit.own_since = Some(read_id("own_since", id)?);
         }
+        edit.supersedes = options.supersedes;
         if let Some(version) = &options.version {
             let detail = "version must be a version that a node returned for this entity";
             edit.version = EntityVersion::from_text(version)

@@ -117,12 +117,17 @@ impl<'a> RecordJudge<'a> {
         self.0.as_ref().is_some_and(|rules| rules.is_reserved(name))
     }
 
+    /// Returns true if the client may only create the record.
+    pub(crate) fn is_immutable(&self) -> bool {
+        self.0.as_ref().is_some_and(|rules| rules.is_immutable)
+    }
+
     /// Refuses to choose or dismiss a conflict of a record that the client may not change.
     pub(crate) fn check_settlement(&self) -> Result<(), ServiceError> {
-        match &self.0 {
-            Some(rules) if rules.is_immutable => Err(immutable()),
-            Some(_) | None => Ok(()),
+        if self.is_immutable() {
+            return Err(immutable());
         }
+        Ok(())
     }
 
     /// Begins a write whose cells then go to [`Self::admit`].

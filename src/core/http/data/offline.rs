@@ -2,7 +2,7 @@
 //! own result.
 
 use grapevine_api::{MergeBody, MergeResults};
-use grapevine_model::read_instant;
+use grapevine_model::{Role, read_instant};
 use grapevine_service::count_edit_targets;
 
 use crate::{
@@ -60,13 +60,19 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
         return Err(Problem::too_large(detail).about("edits"));
     }
     let keys = edits.iter().filter_map(|edit| edit["key"].as_str());
-    request.resolve_shares(keys.collect()).await?;
+    let keys: Vec<_> = keys.collect();
+    let reads = &request.state.reads;
+    let unread = reads
+        .resolve_readable_shares(&mut request.caller, Role::Write, &keys)
+        .await?;
     let ahead_ms = now.saturating_sub_unsigned(arrival_ms);
-    let merged =
-        request
-            .state
-            .offline_edits
-            .merge(&request.caller, request.session, ahead_ms, &edits);
+    let merged = request.state.offline_edits.merge(
+        &request.caller,
+        request.session,
+        ahead_ms,
+        &edits,
+        &unread,
+    );
     let (results, token) = merged.await?;
     Ok(with_token(ok_json(&results)?, &token))
 }

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, EDIT_MARKER_PREFIX, Entity, Field, FieldKey, HiddenValues, Observation,
-    OfflineWrite, Timestamp,
+    CausalContext, Dot, EDIT_MARKER_PREFIX, EarlierEdits, Entity, Field, FieldKey, HiddenValues,
+    Observation, OfflineWrite, Timestamp,
 };
 use uuid::Version;
 
@@ -34,8 +34,7 @@ impl OfflineEdit {
     /// Returns the writes that the client had observed although its version lacks them: those of
     /// the same `request`, its other earlier edits, and the duplicates of all that it had observed.
     pub(super) fn own_writes(&self, entity: &Entity, request: &BTreeSet<Dot>) -> BTreeSet<Dot> {
-        // A record can leave a device. A person who then creates it again sees none of its values.
-        if self.operation.assumes_absence() && self.version.observation.is_empty() {
+        if self.saw_no_own_edit() {
             return request.clone();
         }
         // Edit markers are tombstones.
@@ -55,6 +54,25 @@ impl OfflineEdit {
             observation.unobserved_among(entity, self.marked_writes(entity, &observation));
         own.append(&mut request);
         own
+    }
+
+    /// A record can leave a device. A person who then creates it again sees none of its values.
+    fn saw_no_own_edit(&self) -> bool {
+        self.operation.assumes_absence() && self.version.observation.is_empty()
+    }
+
+    /// Returns the earlier edits that the person has seen, if the ids of the client show their order.
+    pub(crate) fn earlier_edits(&self) -> Option<EarlierEdits> {
+        (self.id.get_version() == Some(Version::Custom)).then_some(())?;
+        let mut client = self.marker();
+        let own = client.split_off(EDIT_MARKER_PREFIX.len() + CLIENT_DIGITS);
+        let first = match self.own_since.map(marker_name) {
+            _ if self.saw_no_own_edit() => own.clone(),
+            Some(marker) => marker.strip_prefix(&client)?.to_owned(),
+            None => String::new(),
+        };
+        let numbers = first..own;
+        Some(EarlierEdits { client, numbers })
     }
 
     /// Returns the earlier edits of the client, and the duplicates of the writes in `observation`.

@@ -9,6 +9,9 @@ use grapevine_store::RequiredWrites;
 
 use crate::{Reads, Replicas};
 
+/// The prefix of a folder whose guard this node cannot read, and the reason.
+pub type UnreadGuard = (String, ServiceError);
+
 impl Reads {
     /// Adds the rights of the folders of `keys`, where the JWT alone does not give `role`. A key
     /// can also be a prefix.
@@ -18,20 +21,36 @@ impl Reads {
         role: Role,
         keys: &[&str],
     ) -> Result<(), ServiceError> {
+        let mut unread = self.resolve_readable_shares(caller, role, keys).await?;
+        unread.pop().map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    /// Like [`Self::resolve_shares`], but it goes on without the guards that it cannot read.
+    pub async fn resolve_readable_shares(
+        &self,
+        caller: &mut Caller,
+        role: Role,
+        keys: &[&str],
+    ) -> Result<Vec<UnreadGuard>, ServiceError> {
+        let mut unread = Vec::new();
         let folders = keys
             .iter()
             .filter_map(|key| caller.rights().needed_folder(role, key));
         let folders: BTreeSet<SharedFolder> = folders.collect();
         if folders.is_empty() {
-            return Ok(());
+            return Ok(unread);
         }
         let view = self.view()?;
         let mut rights = Vec::new();
         for folder in folders {
-            let guard = Box::pin(read_guard(&view, caller, &folder)).await?;
-            if let Some(given) = role_in(caller, &guard) {
-                rights.extend(folder.rights(given));
-                caller.shares.folders.push((folder, given.min(role)));
+            let guard = Box::pin(read_guard(&view, caller, &folder)).await;
+            match guard.map(|guard| role_in(caller, &guard)) {
+                Ok(Some(given)) => {
+                    rights.extend(folder.rights(given));
+                    caller.shares.folders.push((folder, given.min(role)));
+                }
+                Ok(None) => {}
+                Err(error) => unread.push((folder.prefix, error)),
             }
             // The request ends its turn only when it waits, and it can name 1,000 large guards.
             tokio::task::yield_now().await;
@@ -39,7 +58,7 @@ impl Reads {
         let member = caller.principal.possible_member();
         caller.shares.names = member.map_or_default(|user| user.member_names().to_vec());
         caller.add_rights(rights);
-        Ok(())
+        Ok(unread)
     }
 }
 

@@ -28,7 +28,7 @@ use uuid::Uuid;
 use super::offline::queue::{EditTarget, UnitQueue};
 use crate::{
     LocalNode, PendingWrites, Session, Sessions, Writes,
-    reads::shares::{check_shares, retry_edits},
+    reads::shares::{UnreadGuard, check_shares, retry_edits},
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
@@ -110,13 +110,14 @@ pub struct OfflineEdits {
 
 impl OfflineEdits {
     /// Merges the edits of an offline client, whose clock is `ahead_ms` ahead of ours. Returns
-    /// their results, and the new session token.
+    /// their results, and the new session token. The edits in the folders of `unread` must wait.
     pub async fn merge(
         &self,
         caller: &Caller,
         session: Session,
         ahead_ms: i64,
         given: &[Value],
+        unread: &[UnreadGuard],
     ) -> Result<(MergeResults, String), ServiceError> {
         caller.rights().require(Role::Write)?;
         // The client would drop a rejected edit, although another node can merge it.
@@ -126,6 +127,7 @@ impl OfflineEdits {
         }
         let now_ms = self.local.now_ms();
         let (mut results, edits) = read_edits(&self.local.features, caller, given);
+        defer_unread(unread, given, &mut results);
         let partitions = edits.iter().map(|(_, edit, _)| edit.target.partition());
         let partitions: PartitionSet = partitions.collect();
         let pending = self
@@ -230,6 +232,7 @@ fn set_refusal(result: &mut MergeResult, error: ServiceError) -> Result<(), Serv
         ServiceError::Conflict { .. }
         | ServiceError::TooLarge { .. }
         | ServiceError::LeaseNotHeld { .. } => {
+            result.too_large = matches!(error, ServiceError::TooLarge { .. });
             set_status(result, EditOutcome::Rejected(error.to_string()));
         }
         ServiceError::SchemaViolation { detail, errors } => {
@@ -294,6 +297,26 @@ fn read_edits(
         }
     }
     (results, edits)
+}
+
+/// Without its guard, an edit looks forbidden, and so does its group. But that is no denial.
+fn defer_unread(unread: &[UnreadGuard], given: &[Value], results: &mut [MergeResult]) {
+    for range in unit_ranges(given) {
+        let mut keys = given[range.clone()]
+            .iter()
+            .filter_map(|edit| edit["key"].as_str());
+        let found = keys.find_map(|key| unread.iter().find(|(folder, _)| key.starts_with(folder)));
+        let Some((_, error)) = found else {
+            continue;
+        };
+        for result in results[range]
+            .iter_mut()
+            .filter(|result| result.why.is_some())
+        {
+            set_status(result, EditOutcome::Behind);
+            result.why = Some(error.to_string());
+        }
+    }
 }
 
 /// Returns true if the entity has the writes that the client had read, although the vector lacks

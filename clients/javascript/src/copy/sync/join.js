@@ -81,7 +81,10 @@ function joinReplacement(open, edit) {
   // The record was created and deleted offline, so no node needs to hear of it.
   if (!replacement.version && first?.isNew && !first.mayHaveArrived) return [];
   // A node refuses an earlier edit as such, for example as too large. It would block the deletion.
-  if (open.some(({ refusal }) => refusal?.errors.length === 0)) return [replacement];
+  // A quota judges only the result, and a node that has the edit needs it to recognize the repeat.
+  const blocks = (/** @type {PendingEdit} */ { refusal, mayHaveArrived }) =>
+    refusal?.errors.length === 0 && !(mayHaveArrived && judgesResult(refusal));
+  if (open.some(blocks)) return [replacement];
   // A schema may refuse the deletion. The record must then return with its edits.
   return [...open, edit];
 }
@@ -121,10 +124,17 @@ export function storeJoined(queue, before, after, newId) {
   // One node has refused an edit, but another may have stored it from an earlier request. So its
   // correction needs a new id. Ids must rise, so all later edits get new ones too.
   let needsId = false;
-  for (const edit of after) {
-    needsId ||= Boolean(edit.mayHaveArrived) && !stored.has(edit);
+  // No node gets that edit again, so the ones in its place must cancel it wherever it is.
+  const supersedes = replaced.some(
+    (edit) => edit.collection === "maps" && (edit.mayHaveArrived || edit.supersedes),
+  );
+  for (const joined of after) {
+    const isChanged = !stored.has(joined) || (supersedes && joined === after.at(-1));
+    /** @type {PendingEdit} */
+    const edit = supersedes && (isChanged || needsId) ? { ...joined, supersedes } : joined;
+    needsId ||= Boolean(edit.mayHaveArrived) && isChanged;
     if (needsId) queue.put(withNewId(edit, newId));
-    else if (!stored.has(edit)) queue.put(edit);
+    else if (isChanged) queue.put(edit);
   }
 }
 

@@ -36,6 +36,11 @@ export const isCreation = ({ collection, op, creates }) =>
 export const hasValues = ({ fields, patch = {} }) =>
   fields ? Object.keys(fields).length > 0 : Object.values(patch).some((change) => change !== null);
 
+/** True if an edit deletes a map, or removes anything from it. @param {PendingEdit} edit */
+export const removesInMap = (edit) =>
+  edit.collection === "maps" &&
+  (edit.op !== "patch" || writesOf(edit).some(({ value }) => value === null));
+
 /** Returns edits with the effect of `open` and then `patch`. @param {PendingEdit[]} open @param {PendingEdit} patch */
 export function joinMapPatch(open, patch) {
   const creation = open.find((edit) => isCreation(edit) && (edit.op === "put" || hasValues(edit)));

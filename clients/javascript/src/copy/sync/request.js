@@ -9,11 +9,19 @@ import { formatJson } from "../../util.js";
 import { editsOf, entityOf, indexRange, prefixRange } from "../database.js";
 import { editIds, requestForm } from "../edits.js";
 import { grantsRole } from "../members.js";
-import { changeKey, groupBy, isCount, judgesResult, MAX_EDITS } from "../queue.js";
+import { changeKey, groupBy, isCount, judgesResult, MAX_EDITS, readUnconfirmed } from "../queue.js";
 import { withNewId } from "./join.js";
+import { removesInMap } from "./map_change.js";
 
 /** @import { EditQueue, Tables } from "../database.js" */
 /** @import { PendingEdit, SentEdit } from "../../types.js" */
+
+/**
+ * @typedef {object} RequestLimits
+ * @property {number} lineBytes The size of a request that suits the line.
+ * @property {number} maxBytes The size that a node accepts.
+ * @property {number} maxGroupEdits The number of edits in a group for which a node has time.
+ */
 
 /** The edits that got no response go first. */
 const DUE_STATES = ["sent", "waiting"];
@@ -60,10 +68,10 @@ export function fitting(groups, maxBytes, maxCount = MAX_EDITS) {
  * one that it has. If the node refuses that too, they share the refusal. If `held` has results,
  * there is no request, and they stand for its response.
  * @param {Tables} tables
- * @param {number} lineBytes The size of a request that suits the line.
- * @param {number} maxBytes The size that a node accepts.
+ * @param {RequestLimits} limits
  */
-export async function takeRequest(tables, lineBytes, maxBytes) {
+export async function takeRequest(tables, limits) {
+  const { lineBytes } = limits;
   const { edits: queue, meta } = tables;
   /** @type {Map<number, PendingEdit[]>} */
   const rests = new Map();
@@ -76,7 +84,7 @@ export async function takeRequest(tables, lineBytes, maxBytes) {
   const held = await heldGrants(tables, next);
   if (held.length) return { edits: [], rests, held };
   const groups = next.map((linked) => {
-    const group = firstGroup(linked, lineBytes, maxBytes);
+    const group = firstGroup(linked, limits);
     if (linked[0].refusal) rests.set(group[group.length - 1].seq, linked.slice(group.length));
     return group;
   });
@@ -85,7 +93,8 @@ export async function takeRequest(tables, lineBytes, maxBytes) {
     group.every((edit) => edit.members && (index === 0 || !isNewGrant(edit))),
   );
   const count = (share ?? fitting(groups, lineBytes)).length;
-  const newId = await editIds(meta);
+  const [newId, unconfirmed] = await Promise.all([editIds(meta), readUnconfirmed(meta)]);
+  const elsewhere = new Set(unconfirmed.map(entityOf));
   /** @type {SentEdit[]} */
   const edits = [];
   for (const group of share ? [share] : groups) {
@@ -95,8 +104,11 @@ export async function takeRequest(tables, lineBytes, maxBytes) {
       // A request that a node has refused does not count. Neither does one with an update of a Yjs
       // document, which may apply twice, and which the later updates need.
       const first_sent = mayHaveArrived && !edit.buildsOn ? edit.first_sent : Date.now();
-      queue.put({ ...edit, state: "sent", mayHaveArrived, first_sent });
-      return { ...edit, mayHaveArrived, first_sent };
+      // No version names these merged edits yet, and the next node may refuse their repeat.
+      const supersedes = !mayHaveArrived && removesInMap(edit) && elsewhere.has(entityOf(edit));
+      const details = { mayHaveArrived, first_sent, ...(supersedes && { supersedes }) };
+      queue.put({ ...edit, ...details, state: "sent" });
+      return { ...edit, ...details };
     });
     const groupId = sent.length > 1 ? sent[0].id : undefined;
     edits.push(...sent.map((edit) => ({ ...edit, group: groupId })));
@@ -169,23 +181,22 @@ async function heldGrants({ edits: queue, setAside }, next) {
 /**
  * Returns the first of some linked edits, as many as go into one request.
  * @param {PendingEdit[]} linked
- * @param {number} lineBytes
- * @param {number} maxBytes
+ * @param {RequestLimits} limits
  */
-function firstGroup(linked, lineBytes, maxBytes) {
+function firstGroup(linked, { lineBytes, maxBytes, maxGroupEdits }) {
   const parts = splitBetweenBatches(linked);
   const { refusal } = linked[0];
   // A schema has refused the first edits, and the later ones may correct them. So this try takes as
   // many as a node accepts.
-  if (refusal) return fitting(parts, judgesResult(refusal) ? maxBytes : lineBytes);
+  if (refusal) return fitting(parts, judgesResult(refusal) ? maxBytes : lineBytes, maxGroupEdits);
   // A node may have the edits that got no response. They go alone, so that they do not share the
   // refusal of a later one.
   const sentCount = parts.findIndex(([{ state }]) => state !== "sent");
-  return fitting(sentCount > 0 ? parts.slice(0, sentCount) : parts, lineBytes);
+  return fitting(sentCount > 0 ? parts.slice(0, sentCount) : parts, lineBytes, maxGroupEdits);
 }
 
 /** Splits linked edits wherever no batch has edits on both sides. @param {PendingEdit[]} linked */
-function splitBetweenBatches(linked) {
+export function splitBetweenBatches(linked) {
   const lastSeqs = new Map(linked.map(({ batch, seq }) => [batch, seq]));
   /** @type {PendingEdit[][]} */
   const parts = [];

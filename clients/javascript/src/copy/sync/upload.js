@@ -9,7 +9,15 @@ import { entityOf, indexRange } from "../database.js";
 import { isRemoval, requestForm } from "../edits.js";
 import { noteMissing } from "../own_edits.js";
 import { isCount, isMerged, MAX_EDITS, readRecent } from "../queue.js";
-import { fitting, groupsOf, readDue, requestBytes, splitLinked, takeRequest } from "./request.js";
+import {
+  fitting,
+  groupsOf,
+  readDue,
+  requestBytes,
+  splitBetweenBatches,
+  splitLinked,
+  takeRequest,
+} from "./request.js";
 import { isExpired, storeResults } from "./results.js";
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
@@ -35,6 +43,7 @@ export class Uploader {
   #signal;
   #maxEditBytes;
   #size = new TransferSize();
+  #maxGroupEdits = MAX_EDITS;
   /** The time of the next try of the refused changes, as `performance.now()`. */
   #retryAt = 0;
   #isDelayOver = true;
@@ -149,16 +158,17 @@ export class Uploader {
     for (let results = await this.#send(); results; results = await this.#send())
       await onSent(results);
     this.#size.grow(0, false);
+    this.#maxGroupEdits = MAX_EDITS;
   }
 
   /** Makes one request, unless no edit is due. @returns {Promise<EditResult[] | undefined>} */
   async #send() {
     const { request, rests, recent, held } = await this.#database.write(TABLES, async (tables) => {
-      const { edits, rests, held } = await takeRequest(
-        tables,
-        this.#size.bytes,
-        this.#maxEditBytes,
-      );
+      const { edits, rests, held } = await takeRequest(tables, {
+        lineBytes: this.#size.bytes,
+        maxBytes: this.#maxEditBytes,
+        maxGroupEdits: this.#maxGroupEdits,
+      });
       if (held.length) await storeResults(tables, held);
       const recent = edits.length ? await readRecent(tables.meta) : [];
       return { request: edits, rests, recent, held };
@@ -186,13 +196,23 @@ export class Uploader {
       }));
     }
     throwIfAborted(this.#signal);
+    // A node has too little time for these groups. They stay due, and go again in smaller ones.
+    const split = groupsOf(request.filter((_, index) => responses[index].too_large)).filter(
+      (group) => splitBetweenBatches(group).length > 1,
+    );
+    for (const { length } of split)
+      this.#maxGroupEdits = Math.min(this.#maxGroupEdits, Math.ceil(length / 4));
+    const again = new Set(split.flat());
     const results = responses.flatMap((result, index) => {
+      if (again.has(request[index])) return [];
       const edit = { ...request[index], ...(result.isRepeat && { mayHaveArrived: true }) };
       const rest = (!isMerged(result) && rests.get(edit.seq)) || [];
       return [edit, ...rest].map((edit) => ({ edit, result }));
     });
     await this.#database.write(TABLES, (tables) => storeResults(tables, results));
-    const refused = request.filter((_, index) => !isMerged(responses[index]));
+    const refused = request.filter(
+      (edit, index) => !isMerged(responses[index]) && !again.has(edit),
+    );
     if (refused.length) {
       const now = performance.now();
       const retryAt =

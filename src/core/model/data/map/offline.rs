@@ -77,6 +77,7 @@ impl OfflineOperation for Operation {
         apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
             let before = LazyOrMap::new(entity, now_ms);
             let (cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
+                self.supersede(write, edit);
                 self.write(write, edit, context);
             });
             let cells = Mutation::from(cells);
@@ -131,6 +132,22 @@ impl Operation {
         }
     }
 
+    /// Makes the write cancel the client's edits that are on other nodes. The client says so once.
+    /// Its later removals see that in the map, until those edits must have arrived.
+    fn supersede(&self, write: &mut OrMapWrite<'_>, edit: &OfflineEdit) {
+        let is_removal = match self {
+            Self::Patch(patch, _) => (patch.0.iter())
+                .any(|(name, change)| !removed_paths(name.as_str().into(), change).is_empty()),
+            Self::Put(_) | Self::Delete => true,
+        };
+        if (edit.supersedes || is_removal)
+            && let Some(earlier) = edit.earlier_edits()
+            && (edit.supersedes || write.map().awaits_edits_of(&earlier.client))
+        {
+            write.supersede(earlier, is_removal);
+        }
+    }
+
     fn write(&self, write: &mut OrMapWrite<'_>, edit: &OfflineEdit, context: MergeContext<'_>) {
         let (patch, creates) = match self {
             Self::Delete => {
@@ -166,13 +183,15 @@ impl Operation {
     }
 
     /// Returns true if the edit does not say which values it removes. A local copy has no version
-    /// of a map that it has created, and then means its own writes.
+    /// of a map that it has created, and then means its own writes, even if they are replaced.
     fn is_blind_removal(&self, edit: &OfflineEdit, context: MergeContext<'_>) -> bool {
         match self {
             // Two clients may create the same map.
             Self::Put(_) => false,
             Self::Patch(_, Creates::All) => edit.version == EntityVersion::default(),
-            Self::Patch(..) | Self::Delete => edit.observation(context.own).is_empty(),
+            Self::Patch(..) | Self::Delete => {
+                !edit.supersedes && edit.observed_writes(context).is_empty()
+            }
         }
     }
 
