@@ -37,6 +37,8 @@ def test_no_request_marks_a_node_as_dead(nginx, start_node):
         session | {"Idempotency-Key": "key"},
         {f"X-{number}": "x" for number in range(200)},
         {f"X-{number}": "x" * 8_150 for number in range(4)},
+        *({"X-Long": "x" * size} for size in [32_000, 32_600, 32_750, 40_000]),
+        {"Host": "localhost", "Origin": "http://localhost:" + "1" * 32_300},
         {"X-Control": "\x01"},
         {"Upgrade": "websocket", "Origin": "http://" + "x" * 8_000},
     ]
@@ -47,6 +49,15 @@ def test_no_request_marks_a_node_as_dead(nginx, start_node):
                 with suppress(*FAILURES):
                     nginx.send(method, f"/v1/{path}", bytes(size), headers)
     assert nginx.disabled_count() == 0, nginx.log.read_text()
+
+
+@pytest.mark.parametrize("size", [9_000, 31_000])
+def test_a_long_token_reaches_a_node(nginx, nodes, size):
+    """A JWT grows with the groups of its user."""
+    headers = {"Authorization": "Bearer " + "x" * size}
+    direct = nodes[0].send("GET", "/v1/kv/a", None, headers)
+    response = nginx.send("GET", "/v1/kv/a", None, headers)
+    assert (response.status, response.headers["Grapevine-Api"]) == (direct.status, "1")
 
 
 def test_a_request_reaches_the_only_node_that_has_its_session(nginx, nodes):
