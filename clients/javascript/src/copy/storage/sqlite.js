@@ -9,7 +9,7 @@ import { SqliteConnection } from "./sqlite_connection.js";
 import { createTable, dropTable, openTable } from "./sqlite_table.js";
 
 /** @import { CopyStorage, ExpoDatabase, Schema, SqliteDriver, Transaction } from "./interface.js" */
-/** @import { Execute } from "./sqlite_connection.js" */
+/** @import { Execute, Turns } from "./sqlite_connection.js" */
 
 const POLL_PERIOD_MS = 250;
 const MAX_BROADCASTS = 100;
@@ -27,14 +27,29 @@ class SqliteFile {
   /** Marks our broadcasts, which `databases` get without polling. */
   sender = uuid();
 
-  /** @param {SqliteDriver} driver */
-  constructor(driver) {
-    this.connection = new SqliteConnection(driver);
+  /** @param {SqliteDriver} driver @param {Turns} turns */
+  constructor(driver, turns) {
+    this.connection = new SqliteConnection(driver, turns);
   }
 }
 
 /** All users of a driver must share one queue. @type {WeakMap<object, SqliteFile>} */
 const files = new WeakMap();
+/**
+ * Each `openDatabaseSync` of Expo returns a new object, but those of one path share a native
+ * connection.
+ * @type {Map<string, Turns>}
+ */
+const turnsByPath = new Map();
+
+/** @param {object} database */
+function turnsOf(database) {
+  const turns = { queue: Promise.resolve() };
+  if (!("databasePath" in database)) return turns;
+  const path = String(database.databasePath);
+  if (!turnsByPath.has(path)) turnsByPath.set(path, turns);
+  return turnsByPath.get(path) ?? turns;
+}
 
 /**
  * Returns a `storage` for `LocalCopy.open`. Several copies and processes can share the file.
@@ -45,7 +60,7 @@ export function sqliteStorage(database) {
   const driver = isExpo(database) ? expoDriver(database) : database;
   if (typeof driver?.prepare !== "function")
     throw new TypeError('sqliteStorage needs an open database, such as new Database("copy.db")');
-  const file = files.get(database) ?? new SqliteFile(driver);
+  const file = files.get(database) ?? new SqliteFile(driver, turnsOf(database));
   files.set(database, file);
   return {
     async open(name, { tables, ...versions }) {

@@ -16,18 +16,31 @@ const MAX_LOCK_PAUSE_MS = 10;
 /** A synchronous driver never waits, so timers and sockets get a turn after this time. */
 const MAX_BLOCKING_MS = 50;
 
+/**
+ * Drivers that may share one native connection must share this.
+ * @typedef {object} Turns
+ * @property {Promise<unknown>} queue
+ * @property {SqliteConnection} [configuredBy] The last one that has set the durability.
+ */
+
+/**
+ * Lets other work run. A paused application on Android runs no timers, not even one of 0 ms, but
+ * its `setImmediate` needs none.
+ */
+const yieldTurn = () => new Promise((resolve) => (globalThis.setImmediate ?? setTimeout)(resolve));
+
 export class SqliteConnection {
   #driver;
+  #turns;
   /** @type {Map<string, SqliteStatement>} */
   #statements = new Map();
-  /** @type {Promise<unknown>} */
-  #queue = Promise.resolve();
   /** @type {string | undefined} */
   #durability;
   #pausedAt = 0;
 
-  /** @param {SqliteDriver} driver */
-  constructor(driver) {
+  /** @param {SqliteDriver} driver @param {Turns} turns */
+  constructor(driver, turns) {
+    this.#turns = turns;
     this.#driver = driver;
   }
 
@@ -38,25 +51,26 @@ export class SqliteConnection {
    * @returns {Promise<T>}
    */
   transaction(mode, run) {
-    const result = this.#queue.then(() => this.#transaction(mode, run));
-    this.#queue = result.catch(() => {});
+    const result = this.#turns.queue.then(() => this.#transaction(mode, run));
+    this.#turns.queue = result.catch(() => {});
     return result;
   }
 
   /** Empties the write-ahead log, which has deleted rows too, unless another process uses it. */
   truncateLog() {
     const truncate = () => this.#execute("all", "PRAGMA wal_checkpoint(TRUNCATE)");
-    this.#queue = this.#queue.then(truncate).catch(() => {});
-    return this.#queue;
+    this.#turns.queue = this.#turns.queue.then(truncate).catch(() => {});
+    return this.#turns.queue;
   }
 
   /** @template T @param {string} mode @param {(execute: Execute) => Promise<T>} run */
   async #transaction(mode, run) {
     if (performance.now() - this.#pausedAt > MAX_BLOCKING_MS) {
-      await sleep(0);
+      await yieldTurn();
       this.#pausedAt = performance.now();
     }
-    if (mode !== "read" && mode !== this.#durability) await this.#configure(mode);
+    const isConfigured = mode === this.#durability && this.#turns.configuredBy === this;
+    if (mode !== "read" && !isConfigured) await this.#configure(mode);
     /** @type {Promise<any>} */
     let last = Promise.resolve();
     let isActive = true;
@@ -96,6 +110,7 @@ export class SqliteConnection {
     const level = durability === "strict" ? "FULL" : "NORMAL";
     await this.#execute("run", `PRAGMA synchronous = ${level}`);
     this.#durability = durability;
+    this.#turns.configuredBy = this;
   }
 
   /** @param {"all" | "run"} method @param {string} sql @param {SqliteValue[]} values */
