@@ -106,7 +106,7 @@ export class KeyValues {
    * @returns {Promise<Response | undefined>}
    */
   get(key) {
-    return ifFound(this.#client.open("GET", path("kv", key)));
+    return ifFound(this.#client.request("GET", path("kv", key), { isRaw: true }));
   }
   /**
    * Stores a value.

@@ -57,6 +57,7 @@ export class GrapevineError extends Error {
 
 /**
  * Only a node can refuse a request. The response of anything else gives the kind `unreachable`.
+ * Throws if a problem document is cut, because it must not look like the page of a firewall.
  * @param {string} node
  * @param {Response} response
  */
@@ -65,7 +66,10 @@ export async function readProblem(node, response) {
   const problem = await response
     .text()
     .then((text) => /** @type {Problem} */ (readJson(text)))
-    .catch(() => ({}));
+    .catch((error) => {
+      if (response.headers.get("Content-Type")?.includes("problem+json")) throw error;
+      return {};
+    });
   const { status } = response;
   if (typeof problem?.type !== "string" || !problem.type.startsWith(PROBLEM_PREFIX)) {
     const message = `${node} did not respond: a proxy responded with ${status}, without Grapevine-Api`;

@@ -1,12 +1,13 @@
 // Reads streamed responses: lines, and server-sent events.
-import { sleep } from "./util.js";
+import { sleep, untilAborted } from "./util.js";
 
 /** A stream that is silent for this long is broken: a node sends something every 15 seconds. */
 const IDLE_TIMEOUT_MS = 45_000;
 export const ACCEPT_EVENTS = { Accept: "text/event-stream, application/problem+json" };
 
 /**
- * Reads the lines of a response. Ends with an error if nothing comes for a while.
+ * Reads the lines of a response. Ends with an error if nothing comes for a while. A node ends each
+ * line, so a rest without an end is cut, and is left out.
  * @param {Response} response
  * @param {AbortSignal} [signal]
  * @param {number} [idleTimeoutMs]
@@ -22,7 +23,8 @@ export async function* lines(response, signal, idleTimeoutMs = 600_000) {
       const silence = sleep(idleTimeoutMs, waiting.signal).then(() => {
         throw new Error("the connection is silent");
       });
-      const { value, done } = await Promise.race([reader.read(), silence]).finally(() => {
+      const read = signal ? untilAborted(reader.read(), signal) : reader.read();
+      const { value, done } = await Promise.race([read, silence]).finally(() => {
         silence.catch(() => {});
         waiting.abort();
       });
@@ -31,7 +33,6 @@ export async function* lines(response, signal, idleTimeoutMs = 600_000) {
       rest = parts.pop() ?? "";
       yield* parts;
     }
-    if (rest) yield rest;
   } finally {
     reader.cancel(signal?.reason).catch(() => {});
   }

@@ -14,6 +14,7 @@ import {
   nodeUrl,
   readJson,
   sleep,
+  untilAborted,
   writeJson,
   writeWhere,
 } from "./util.js";
@@ -269,15 +270,13 @@ export class Grapevine {
    */
   request(method, path, call = {}) {
     return this.#send(method, path, call, async (response, onProgress) => {
-      const body = await readBody(response, onProgress);
-      const text = async () => new TextDecoder().decode(body);
-      const { status, statusText, headers } = response;
-      if (!call.isRaw && headers.get("Content-Type")?.includes("json"))
-        return readJson(await text());
-      if (status === 204) return /** @type {T} */ (undefined);
-      const whole = new Response(body.buffer, { status, statusText, headers });
-      // The `Response` of React Native would read each byte as a character.
-      return /** @type {T} */ (Object.assign(whole, { text }));
+      if (!call.isRaw && response.headers.get("Content-Type")?.includes("json"))
+        return readJson(new TextDecoder().decode(await readBody(response, onProgress)));
+      if (response.status === 204) return /** @type {T} */ (undefined);
+      // The original keeps all that its clone reads. A `new Response` of React Native could return
+      // these bytes neither as text nor as a `Blob`.
+      if (method !== "HEAD") await readBody(response.clone(), onProgress);
+      return /** @type {T} */ (response);
     });
   }
 
@@ -428,6 +427,8 @@ export class Grapevine {
     if (this.#session && !call.withoutSession) headers.set("Grapevine-Token", this.#session);
     if (this.#writeConcern !== undefined && writesUserData)
       headers.set("Grapevine-Write-Concern", String(this.#writeConcern));
+    // If a proxy compressed the value, its length would not show a cut. A browser drops this header.
+    if (call.isRaw) headers.set("Accept-Encoding", "identity");
     let body = call.body;
     if (call.json !== undefined) {
       headers.set("Content-Type", "application/json");
@@ -446,16 +447,12 @@ export class Grapevine {
     try {
       // Data that needs a token must not stay in the browser's cache after the token is gone.
       const cache = token ? "no-store" : "default";
-      const response = await send(url, {
-        method,
-        headers,
-        body,
-        signal,
-        cache,
-        credentials: "omit",
-      });
+      const sent = send(url, { method, headers, body, signal, cache, credentials: "omit" });
+      const response = await untilAborted(sent, signal);
       const isSuccess = response.ok && response.headers.has("Grapevine-Api");
-      const problem = isSuccess ? undefined : await readProblem(node, response);
+      const problem = isSuccess
+        ? undefined
+        : await untilAborted(readProblem(node, response), signal);
       if (problem?.proxyStatus) {
         problem.mayHaveHappened = path !== "/ping";
         throw problem;
@@ -467,7 +464,7 @@ export class Grapevine {
       if (!call.withoutSession)
         this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
       if (problem) throw problem;
-      return await read(response, onProgress);
+      return await untilAborted(read(response, onProgress), signal);
     } catch (error) {
       if (error instanceof GrapevineError) throw error;
       throwIfAborted(call.signal);
@@ -522,7 +519,7 @@ function sizeOf(body) {
 }
 
 /**
- * Reads the body of a response, and calls `onProgress` for each part.
+ * Reads the body of a response, and calls `onProgress` for each part. Throws if it is cut.
  * @param {Response} response
  * @param {() => void} onProgress
  */
@@ -534,5 +531,12 @@ async function readBody(response, onProgress) {
     onProgress();
     parts.push(read.value);
   }
-  return concatBytes(parts);
+  const body = concatBytes(parts);
+  // On Android, a body that breaks before the first read ends without an error. The header counts
+  // compressed bytes, and a page of another origin cannot see whether they were compressed.
+  const { headers, type } = response;
+  const isPlain = type !== "cors" && !headers.has("Content-Encoding");
+  if (isPlain && body.length < Number(headers.get("Content-Length")))
+    throw new Error("the response is cut");
+  return body;
 }

@@ -55,9 +55,13 @@ export function randomBytes(count) {
   return bytes;
 }
 
-/** @param {URL} url @param {RequestInit} init @internal */
-export const send = (url, init) =>
-  /** @type {Promise<Response>} */ ((platform.fetch ?? fetch)(String(url), init));
+/** @param {URL} url @param {RequestInit & { headers: Headers }} init @internal */
+export async function send(url, init) {
+  // Expo ignores the option `cache`, and nothing could delete a response from the phone's HTTP
+  // cache. A browser, which has an origin, follows the option, and CORS would refuse the header.
+  if (!("origin" in globalThis)) init.headers.set("Cache-Control", "no-store");
+  return /** @type {Response} */ (await (platform.fetch ?? fetch)(String(url), init));
+}
 
 /** The `Blob` of React Native can neither take bytes nor return them. @internal */
 export const hasBinaryBlobs = () => typeof globalThis.Blob?.prototype.arrayBuffer === "function";

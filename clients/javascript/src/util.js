@@ -186,6 +186,23 @@ export function sleep(ms, signal) {
   });
 }
 
+/**
+ * Rejects as soon as `signal` is aborted. On iOS, Expo's `fetch` and its reads may ignore an abort,
+ * and never end.
+ * @template T
+ * @param {Promise<T>} promise
+ * @param {AbortSignal} signal
+ * @returns {Promise<T>}
+ */
+export function untilAborted(promise, signal) {
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(abortReason(signal));
+    signal.addEventListener("abort", abort);
+    if (signal.aborted) abort();
+    promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
+}
+
 /** Returns the URL to which API paths are added; `http` by default. @param {string} address */
 export function nodeUrl(address) {
   const { origin, pathname } = new URL(address.includes("://") ? address : `http://${address}`);

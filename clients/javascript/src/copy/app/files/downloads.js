@@ -7,7 +7,7 @@ import { PART_BYTES, partIndexes, partKey, partSize } from "./attachment.js";
 import { Sha256 } from "./sha256.js";
 
 /** @import { Grapevine } from "../../../grapevine.js" */
-/** @import { Attachment } from "../../../types.js" */
+/** @import { Attachment, KeyEntry, Page } from "../../../types.js" */
 /** @import { FileStore } from "./file_store.js" */
 /** @import { Transfer } from "./transfer_loop.js" */
 
@@ -34,7 +34,7 @@ export class Downloads {
   constructor(client, store, signal, interests) {
     this.#client = client;
     this.#store = store;
-    this.#call = { signal, withoutSession: true, isRaw: true };
+    this.#call = { signal, withoutSession: true };
     this.#interests = interests;
   }
 
@@ -74,13 +74,29 @@ export class Downloads {
 
   /** @param {Transfer} transfer @param {number} index */
   async #fetch({ id, attachment: { file, size } }, index) {
-    const url = path("kv", partKey(file, index));
+    const key = partKey(file, index);
     /** @type {Response} */
-    const response = await this.#client.request("GET", url, this.#call);
+    const response = await this.#client.request("GET", path("kv", key), {
+      ...this.#call,
+      isRaw: true,
+    });
     const part = new Uint8Array(await response.arrayBuffer());
-    if (part.length !== partSize(size, index)) return false;
-    await this.#store.append(id, index, part);
-    return true;
+    if (part.length === partSize(size, index)) {
+      await this.#store.append(id, index, part);
+      return true;
+    }
+    // On Android, a cut response without `Content-Length` looks whole.
+    if (response.headers.has("Content-Length") || part.length === (await this.#storedSize(key)))
+      return false;
+    throw new GrapevineError(`the response with ${key} is cut`, { kind: "unreachable" });
+  }
+
+  /** @param {string} key */
+  async #storedSize(key) {
+    const query = { prefix: key, limit: 1 };
+    /** @type {Page<KeyEntry>} */
+    const page = await this.#client.request("GET", "/v1/kv", { ...this.#call, query });
+    return page.items[0]?.size;
   }
 
   /** @param {Transfer} transfer */
