@@ -114,6 +114,8 @@ export function startPhone(bundle, directory) {
   const errors = [];
   const requests = [];
   const callableModules = {};
+  let pausedTimers;
+  let clockOffsetMs = 0;
   const phone = createContext({});
   const Bytes = runInContext("Uint8Array", phone);
   const toBytes = (buffer) => new Bytes(new Uint8Array(buffer));
@@ -142,14 +144,16 @@ export function startPhone(bundle, directory) {
     RN$registerCallableModule: (name, load) => Object.assign(callableModules, { [name]: load }),
     nativeModuleProxy: natives,
     nativeLoggingHook: (message, level) => level > 2 && errors.push(message),
-    nativePerformanceNow: () => performance.now(),
+    nativePerformanceNow: () => performance.now() + clockOffsetMs,
     HermesInternal: { hasPromise: () => true },
     expo: {
       modules: natives,
       ...{ SharedObject, SharedRef: SharedObject },
       ...{ EventEmitter: SharedObject, NativeModule: SharedObject },
     },
-    ...{ setTimeout, clearTimeout, setInterval, clearInterval, atob, btoa },
+    setTimeout: (callback, ms) =>
+      setTimeout(() => (pausedTimers ? pausedTimers.push(callback) : callback()), ms),
+    ...{ clearTimeout, setInterval, clearInterval, atob, btoa },
     TextEncoder: class {
       encode = (text) => toBytes(Buffer.from(text));
     },
@@ -162,6 +166,17 @@ export function startPhone(bundle, directory) {
     errors,
     requests,
     toBytes,
+    /** Holds back all timers, as a paused application on Android does. Returns the end of that. */
+    pauseTimers() {
+      pausedTimers = [];
+      // The time in the background also passes without timers.
+      clockOffsetMs += 1_000;
+      return () => {
+        const due = pausedTimers;
+        pausedTimers = undefined;
+        for (const callback of due) callback();
+      };
+    },
     setAppState: (state) =>
       callableModules.RCTDeviceEventEmitter().emit("appStateDidChange", { app_state: state }),
   };

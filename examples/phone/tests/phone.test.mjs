@@ -47,6 +47,8 @@ test("records, counts and photos cross a cut, with the web APIs of React Native"
   const client = new phone.Grapevine({ nodes: link.url });
   await client.kv.put("greeting", "Grüße 🍇");
   assert.equal(await (await client.kv.get("greeting")).text(), "Grüße 🍇");
+  await client.kv.put("list", '["ü"]', { type: "application/json" });
+  assert.equal((await (await client.kv.get("list")).json())[0], "ü");
   await assert.rejects(client.request("GET", "/v1/maps/none"), { kind: "not-found" });
 
   let copy = await phone.openCopy();
@@ -63,7 +65,9 @@ test("records, counts and photos cross a cut, with the web APIs of React Native"
   const field = copy.collection("notes/").field(await read(), "text");
   field.set("Ölwechsel 済");
   await until(() => !field.getSnapshot().isSaving, "the text is stored");
+  let resume = phone.pauseTimers();
   await copy.counter("notes/count").increment(2);
+  resume();
   const options = { type: "image/jpeg" };
   await copy.collection("notes/").attach("1", "photos", phone.toBytes(photo), options);
   await office.copy.counter("notes/count").increment(3);
@@ -91,6 +95,9 @@ test("records, counts and photos cross a cut, with the web APIs of React Native"
   // In the background, the stream loses a change without an error. It would time out after 45 s.
   await until(() => phone.requests.some((url) => url.includes("/v1/watch")), "the copy watches");
   phone.setAppState("background");
+  // No request may be on its way, because the next one would wait for its timeout.
+  resume = phone.pauseTimers();
+  await copy.sync();
   link.set("silent");
   await update(office.notes, "1", { title: "Van 8" });
   await office.copy.sync();
@@ -99,6 +106,7 @@ test("records, counts and photos cross a cut, with the web APIs of React Native"
   phone.setAppState("active");
   const isCurrent = async () => (await read()).title === "Van 8";
   await until(isCurrent, "the copy synchronizes in the foreground", 10);
+  resume();
   assert(phone.requests.slice(sent).some((url) => url.includes("/v1/watch")));
   assert.deepEqual(phone.errors, []);
 
