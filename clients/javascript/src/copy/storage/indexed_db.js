@@ -1,20 +1,34 @@
 // The storage of a local copy in a browser.
 
 import { GrapevineError } from "../../error.js";
+import { uuid } from "../../util.js";
 
 /** @import { CopyStorage, Database, Range, Schema, Table, Transaction } from "./interface.js" */
+
+/** The pause before the next try, if a browser cannot open a database again. */
+const RECONNECT_PAUSE_MS = 1_000;
 
 /** @type {CopyStorage} */
 export const indexedDbStorage = {
   async open(name, schema) {
-    const connection = await connect(name, schema);
+    const connection = new Connection(await connect(name, schema), () => {
+      database.close();
+      database.onClose?.();
+    });
     const channel = new BroadcastChannel(`grapevine ${name}`);
     /** @type {Database<any>} */
     const database = {
       name,
-      read: async (names, run) => run(tablesOf(connection.transaction(names), names)),
-      write: async (names, run, durability = "strict") =>
-        commit(connection.transaction(names, "readwrite", { durability }), names, run),
+      read(names, run) {
+        const read = () =>
+          connection.transact(names, "readonly", {}, (begun) => run(tablesOf(begun, names)));
+        // Only a read is repeated, because an interrupted write may have been stored.
+        return read().catch((error) => (connection.isLost ? read() : Promise.reject(error)));
+      },
+      write: (names, run, durability = "strict") =>
+        connection.transact(names, "readwrite", { durability }, (begun) =>
+          commit(begun, names, run),
+        ),
       broadcast: (message) => channel.postMessage(message),
       close() {
         channel.close();
@@ -26,16 +40,117 @@ export const indexedDbStorage = {
       },
     };
     channel.onmessage = ({ data }) => database.onMessage?.(data ?? undefined);
-    const onClose = () => {
-      database.close();
-      database.onClose?.();
-    };
-    connection.onversionchange = onClose;
-    // The browser closes a connection by force, for example when it clears the data of the site.
-    connection.onclose = onClose;
     return database;
   },
 };
+
+/**
+ * A connection that opens again when the browser has closed it. Safari does that to a tab in the
+ * background, and keeps the data. Each browser does it when it clears the data of the site.
+ */
+class Connection {
+  #current;
+  #tables;
+  #onGone;
+  #isClosed = false;
+  /** @type {Promise<void> | undefined} */
+  #reopening;
+
+  /** @param {IDBDatabase} first @param {() => void} onGone It is deleted, cleared or upgraded. */
+  constructor(first, onGone) {
+    this.#tables = [...first.objectStoreNames];
+    this.#onGone = () => this.#isClosed || onGone();
+    this.#current = this.#watch(first);
+  }
+
+  /** The event `close` can come late, or not at all. */
+  get isLost() {
+    if (this.#isClosed) return false;
+    try {
+      this.#current.transaction(this.#tables[0]);
+      return false;
+    } catch {
+      return true;
+    }
+  }
+
+  /**
+   * Transactions begin in the order of the calls.
+   * @template T
+   * @param {string[]} names
+   * @param {IDBTransactionMode} mode
+   * @param {IDBTransactionOptions} options
+   * @param {(transaction: IDBTransaction) => T | Promise<T>} run
+   */
+  async transact(names, mode, options, run) {
+    const { name } = this.#current;
+    if (this.#isClosed) throw new DOMException(`"${name}" is closed`, "InvalidStateError");
+    const begin = () => this.#current.transaction(names, mode, options);
+    let transaction;
+    try {
+      transaction = begin();
+    } catch (error) {
+      if (!this.isLost) throw error;
+      await this.#reopen();
+      transaction = begin();
+    }
+    return run(transaction);
+  }
+
+  close() {
+    this.#isClosed = true;
+    const close = () => this.#current.close();
+    // The calls that wait for the new connection begin their transactions first.
+    if (this.#reopening) this.#reopening.then(close, close);
+    else close();
+  }
+
+  /** @param {IDBDatabase} connection */
+  #watch(connection) {
+    connection.onversionchange = this.#onGone;
+    connection.onclose = () => this.#reopenUnasked();
+    return connection;
+  }
+
+  /** An idle tab must notice a clearing too. */
+  #reopenUnasked() {
+    if (this.isLost)
+      this.#reopen().catch(() => setTimeout(() => this.#reopenUnasked(), RECONNECT_PAUSE_MS));
+  }
+
+  #reopen() {
+    this.#reopening ??= reconnect(this.#current.name, this.#current.version, this.#tables)
+      .then((next) => {
+        if (next) this.#current = this.#watch(next);
+        else this.#onGone();
+      })
+      .finally(() => {
+        this.#reopening = undefined;
+      });
+    return this.#reopening;
+  }
+}
+
+/**
+ * Opens a database again. Returns nothing if it is gone or is another one, and never creates it.
+ * @param {string} name
+ * @param {number} version
+ * @param {string[]} tables
+ */
+async function reconnect(name, version, tables) {
+  const request = indexedDB.open(name, version);
+  let isMissing = false;
+  request.onupgradeneeded = () => {
+    isMissing = true;
+    request.transaction?.abort();
+  };
+  const connection = await resultOf(request).catch((error) => {
+    if (!isMissing && error?.name !== "VersionError") throw error;
+  });
+  if (connection && String([...connection.objectStoreNames]) === String(tables)) return connection;
+  connection?.close();
+  return undefined;
+}
 
 /** @param {string} name @param {Schema} schema */
 function connect(name, { version, minVersion = 0, tables }) {
@@ -46,6 +161,9 @@ function connect(name, { version, minVersion = 0, tables }) {
     isOld = oldVersion > 0 && oldVersion < minVersion;
     // After the abort, the old client can still open the database.
     if (isOld) return transaction.abort();
+    // After a clearing, another tab can create a database of this name, even for another user. The
+    // name of this empty table tells the two apart.
+    if (oldVersion === 0) request.result.createObjectStore(`id ${uuid()}`);
     for (const [name, table] of Object.entries(tables)) {
       const store = request.result.objectStoreNames.contains(name)
         ? transaction.objectStore(name)
