@@ -19,6 +19,7 @@ import {
 import { readingOf } from "./copy/app/form.js";
 import { Selection } from "./copy/app/selection.js";
 import { isSame } from "./copy/merge_patch.js";
+import { useLastingEffect } from "./react_effect.js";
 import { formatJson, writeWhere } from "./util.js";
 
 /** @import { ReactNode } from "react" */
@@ -29,7 +30,8 @@ const CopyContext = createContext(/** @type {LocalCopy | undefined} */ (undefine
 
 /**
  * Gives the hooks their copy. If `copy` is a function, the provider calls it once on the device,
- * shows `fallback` until then, and closes that copy at its end. An error goes to the error boundary.
+ * shows `fallback` until then, and closes that copy when it is removed. An error goes to the error
+ * boundary.
  * @param {{ copy: LocalCopy | (() => Promise<LocalCopy>), fallback?: ReactNode,
  *   children?: ReactNode }} props
  * @returns {ReactNode}
@@ -37,7 +39,7 @@ const CopyContext = createContext(/** @type {LocalCopy | undefined} */ (undefine
 export function CopyProvider({ copy, fallback = null, children }) {
   const [open] = useState(() => (typeof copy === "function" ? copy : undefined));
   const [opened, setOpened] = useState(/** @type {{ copy?: LocalCopy, error?: unknown }} */ ({}));
-  useEffect(() => {
+  useLastingEffect(() => {
     let isMounted = true;
     const opening = open?.();
     opening?.then(

@@ -5,9 +5,10 @@
  */
 "use client";
 
-import { useEffect, useState, useSyncExternalStore } from "react";
+import { useState, useSyncExternalStore } from "react";
 import * as Y from "yjs";
 import { useCopy } from "./react.js";
+import { useLastingEffect } from "./react_effect.js";
 import { YjsProvider } from "./yjs.js";
 
 /**
@@ -31,7 +32,7 @@ export function useYDoc(prefix) {
   const getDatabase = () => copy.session.database;
   const database = useSyncExternalStore(copy.status.subscribe, getDatabase, getDatabase);
   const [current, setCurrent] = useState({ copy, prefix, database, status: LOADING });
-  useEffect(() => {
+  useLastingEffect(() => {
     const doc = new Y.Doc();
     const provider = new YjsProvider(copy, prefix, doc);
     const retry = () => provider.retry();
