@@ -2,6 +2,7 @@
 
 import { formatJson, readJson, writeJson } from "../../util.js";
 import { isObject, isSame, memberOf, mergeMembers } from "../merge_patch.js";
+import { pathsOf } from "../versions.js";
 
 /** @import { Fields, ReadValue } from "../../types.js" */
 /** @import { Doc } from "./collection.js" */
@@ -75,6 +76,7 @@ function patchOf(known, changes) {
 export class Form {
   #session;
   #reading;
+  #hasSaved = false;
   /** Saves run one after the other, because each builds on the last. @type {Promise<unknown>} */
   #lastSave = Promise.resolve();
 
@@ -90,15 +92,34 @@ export class Form {
   }
 
   /**
-   * Stores those of `changes` that differ from `value`, so you can pass all fields or a few. A value
-   * that somebody else has written since the reading gives a conflict. Resolves when the change is
-   * on the disk of this device.
+   * Stores those of `changes` that differ from `value`, so you can pass all fields or a few. A single
+   * value is also stored if the record has another one by now. A value that somebody else has written
+   * since the reading gives a conflict. Resolves when the change is on the disk of this device.
    * @param {Changes<T>} changes
    * @param {{ delayMs?: number }} [options] The copy waits this long for more saves before it sends.
    * @returns {Promise<void>}
    */
   async save(changes, { delayMs } = {}) {
     return Form.saveAll(this.#session, [Form.prepare(this, changes)], delayMs);
+  }
+
+  /**
+   * Among several values, an unchanged one is only an input that the person has not touched. A single
+   * one is what they ask for, so it is compared with the copy too.
+   * @param {Reading} reading
+   * @param {Fields} changes
+   */
+  async #patch({ key, read: { fields } }, changes) {
+    const patch = patchOf(fields, changes);
+    const [path, ...others] = pathsOf(changes);
+    if (Object.keys(patch).length > 0 || !path || others.length > 0) return patch;
+    // The record has no other value, so this may be all fields of an untouched form.
+    if (!this.#hasSaved && isSame(pathsOf(fields), [path])) return patch;
+    const current = (await (await this.#session.writableStore()).get("maps", key))?.fields;
+    const valueIn = (/** @type {unknown} */ object) => path.reduce(memberOf, object);
+    return !current || isSame(valueIn(current), valueIn(fields))
+      ? patch
+      : patchOf(current, changes);
   }
 
   /** @template {object} R @param {Form<R>} form @param {unknown} changes @returns {FormSave} @internal */
@@ -115,20 +136,29 @@ export class Form {
     const saving = Promise.allSettled(forms.map((form) => form.#lastSave)).then(async () => {
       /** @type {Map<Form<object>, Reading>} */
       const readings = new Map();
-      const edits = steps.flatMap((step) => {
-        if (!("form" in step)) return [step];
-        const { key, database, read } = readings.get(step.form) ?? step.form.#reading;
-        const patch = patchOf(read.fields, step.changes);
-        if (Object.keys(patch).length === 0) return [];
+      /** @type {RecordEdit[]} */
+      const edits = [];
+      for (const step of steps) {
+        if (!("form" in step)) {
+          edits.push(step);
+          continue;
+        }
+        const reading = readings.get(step.form) ?? step.form.#reading;
+        const patch = await step.form.#patch(reading, step.changes);
+        if (Object.keys(patch).length === 0) continue;
+        const { key, database, read } = reading;
         readings.set(step.form, {
           key,
           database,
           read: { ...read, fields: mergeMembers(read.fields, patch) },
         });
-        return [{ edit: { collection: "maps", key, op: "patch", patch }, read, database }];
-      });
+        edits.push({ edit: { collection: "maps", key, op: "patch", patch }, read, database });
+      }
       await session.write(edits, { delayMs });
-      for (const [form, reading] of readings) form.#reading = reading;
+      for (const [form, reading] of readings) {
+        form.#reading = reading;
+        form.#hasSaved = true;
+      }
     });
     for (const form of forms) form.#lastSave = saving;
     return saving;
