@@ -33,6 +33,22 @@ function jwtUser(token) {
   }
 }
 
+/** True if both are one token, or JWTs of one user. @param {string} one @param {string} other */
+export function haveSameUser(one, other) {
+  const user = jwtUser(one);
+  return one === other || (user !== undefined && user === jwtUser(other));
+}
+
+/** Compares the roles too, unlike the id of `readableKeys`. @param {Identity} one @param {Identity} other */
+export function haveSameRights(one, other) {
+  const textOf = (/** @type {Identity} */ { rights }) =>
+    rights
+      .map(({ role, collection, prefix, key }) => JSON.stringify([role, collection, prefix, key]))
+      .sort()
+      .join();
+  return textOf(one) === textOf(other);
+}
+
 /** FNV-1a with 64 bits, because pages on `http://` have no `crypto.subtle`. @param {string} text */
 function fingerprint(text) {
   let hash = 0xcbf29ce484222325n;

@@ -1,15 +1,25 @@
-// Keeps the store of the current user open, and replaces it when the access token changes.
+// Keeps the store of the current user open, and replaces it when the user or the rights change.
 //
-// A store serves one token. It stops before a request can use the next one, so the edits of one
-// user are never sent in the name of another. Without a user, the store is empty and takes no edits.
+// A store stops before a request can use a token that may be another user's, so the edits of one
+// user are never sent in the name of another. A JWT names its user, so the store goes on with a
+// renewed one, unless a node says that it has other rights. Without a user, the store is empty and
+// takes no edits.
 
 import { GrapevineError } from "../../error.js";
+import { throwIfAborted } from "../../platform.js";
 import { openDatabase } from "../database.js";
 import { checkEdit } from "../edits.js";
 import { isSame } from "../merge_patch.js";
 import * as sync from "../sync/index.js";
 import { SyncedStore } from "../synced_store.js";
-import { ALL_RIGHTS, assignDatabase, openRegistry, readableKeys } from "./accounts.js";
+import {
+  ALL_RIGHTS,
+  assignDatabase,
+  haveSameRights,
+  haveSameUser,
+  openRegistry,
+  readableKeys,
+} from "./accounts.js";
 import { CopyFilter } from "./copy_filter.js";
 import { FileStore } from "./files/file_store.js";
 import { Files } from "./files/files.js";
@@ -57,8 +67,10 @@ export class Session {
   #isCleared = false;
   /** Ends when the token function has responded after that. @type {Promise<void> | undefined} */
   #recovery;
-  /** The token of `store`. */
+  /** The token with which `store` has begun. */
   #token = "";
+  /** Lets `store` go on with a renewed JWT. @type {(isFollower: boolean) => void} */
+  #renew = () => {};
   /** @type {Promise<SyncedStore>} */
   ready;
   /** @type {SyncedStore | undefined} */
@@ -231,6 +243,8 @@ export class Session {
     const isFollower = this.#isFollowing;
     this.#awaitsToken &&= isFollower;
     this.#isCleared = false;
+    const isRunning = this.database && this.store?.signal.aborted === false;
+    if (isRunning && haveSameUser(this.#token, this.client.token)) return this.#renew(isFollower);
     this.#reopen(isFollower, () => {
       const hasNoUser = !this.database || this.#signIn?.mark === null;
       if (this.#signIn && hasNoUser && !isFollower) this.#signIn.mark = undefined;
@@ -310,27 +324,49 @@ export class Session {
     // Edits without an owner need no hiding.
     const current = own || !token ? assignment?.database : undefined;
     const database = own ?? (await openDatabase(current ?? `${name} unknown`, storage));
-    let isVerified = Boolean(own) && !token;
-    const verify = async () => {
-      if (isVerified) return;
-      identity ??= await this.#identify(token, this.#closing.signal);
-      if (!identity || store !== this.store) return;
-      if (!token) throw signedOutError();
-      const confirmed = await assignDatabase(name, token, identity, storage);
-      if (confirmed?.database === current && readableKeys(confirmed?.rights).id === readable.id)
-        await removeForbidden(database, readable);
+    /** The last token whose rights a node has confirmed. */
+    let verified = own && !token ? token : undefined;
+    const verifyToken = async (/** @type {string} */ latest) => {
+      const known = latest === token && verified === undefined ? identity : undefined;
+      const next = known ?? (await this.#identify(latest, this.#closing.signal));
+      if (!next || store !== this.store) return;
+      if (!latest) throw signedOutError();
+      const confirmed = await assignDatabase(name, latest, next, storage);
+      const isUnchanged =
+        confirmed?.database === current &&
+        readableKeys(confirmed?.rights).id === readable.id &&
+        haveSameRights(identity ?? next, next);
+      if (isUnchanged) await removeForbidden(database, readable);
       else if (!this.isStopped) this.#reopen(isFollower);
-      isVerified = true;
+      [identity, verified] = [next, latest];
     };
+    /** @type {Promise<void> | undefined} */
+    let verifying;
+    const verify = async () => {
+      while (verified !== this.client.token && !store.signal.aborted) {
+        verifying ??= verifyToken(this.client.token).finally(() => {
+          verifying = undefined;
+        });
+        await verifying;
+      }
+    };
+    const client = withVerifiedReads(this.client, verify);
     /** @type {SyncedStore} */
-    const store = new SyncedStore(this.client, database, this.#options, { ...readable, verify });
+    const store = new SyncedStore(client, database, this.#options, { ...readable, verify });
     if (own) this.#guard(own);
-    const isOutdated = token !== this.client.token || isCleared || this.#isCleared;
+    const isOutdated = !haveSameUser(token, this.client.token) || isCleared || this.#isCleared;
     if (isOutdated || this.isStopped || (assignment && !own)) store.stop();
     if (this.#clearedAt)
       store.setState({ clearedAt: this.#clearedAt, error: isCleared ? clearedError() : undefined });
     this.database = current;
     this.#token = token;
+    this.#renew = (follows) => {
+      isFollower = follows;
+      // A share can name a claim that gives no right.
+      store.folders?.markStale();
+      // New rights must not wait for a slow upload. The next synchronization reports an error.
+      verify().catch(() => {});
+    };
     this.#replaceStore(store);
     await store.start(this.files.open(store, database, readable.allows));
     this.#target.dispatchEvent(new Event("change"));
@@ -406,6 +442,31 @@ export class Session {
       // A cluster without access tokens allows everything.
       if (/** @type {{ kind?: string }} */ (error).kind !== "not-found") throw error;
     }
-    return ready === this.ready ? info : null;
+    return ready === this.ready && token === this.client.token ? info : null;
   }
+}
+
+/**
+ * Returns `client` for a store. A page has only what its token may read, and the store would take it
+ * for all that its own rights allow. So reads wait until the rights of a renewed token are known.
+ * @param {Grapevine} client
+ * @param {() => Promise<void>} verify Stops the store if the rights have changed.
+ */
+function withVerifiedReads(client, verify) {
+  /** @type {Grapevine["request"]} */
+  const request = async (method, path, call) => {
+    if (method !== "GET") return client.request(method, path, call);
+    await verify();
+    const response = await client.request(method, path, call);
+    // The client may have repeated the request with a newer token.
+    await verify();
+    throwIfAborted(call?.signal);
+    return /** @type {never} */ (response);
+  };
+  return new Proxy(client, {
+    get(_, name) {
+      const member = name === "request" ? request : Reflect.get(client, name);
+      return typeof member === "function" ? member.bind(client) : member;
+    },
+  });
 }
