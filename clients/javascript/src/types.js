@@ -268,6 +268,8 @@
  * @property {number} failedFiles The number of files that a node has refused.
  * @property {Record<string, FolderState>} folders The state of each followed folder.
  * @property {string} [syncedAt] When the copy last got all changes.
+ * @property {boolean} [isPersistent] False if the browser may delete the copy, with its unsent work.
+ *   The copy asks once it has such work.
  * @property {string} [clearedAt] When the browser cleared the copy while this page was open.
  * @property {GrapevineError} [error] Why the copy could not synchronize. For a full disk, it is
  *   the browser's `QuotaExceededError`.

@@ -38,7 +38,23 @@ function App() {
       <Sharing>
         <Inspections />
       </Sharing>
+      <StorageWarning />
     </>
+  );
+}
+
+function StorageWarning() {
+  const isAtRisk = useStatus(
+    ({ isPersistent, waiting, refused, setAside, waitingFiles, failedFiles }) =>
+      isPersistent === false && waiting + refused + setAside + waitingFiles + failedFiles > 0,
+  );
+  if (!isAtRisk) return null;
+  return (
+    <p role="alert" className="storage">
+      <strong>Some of your work is only on this device.</strong>
+      This browser may delete it, for example after seven days without a visit. Open this page with
+      a network soon.
+    </p>
   );
 }
 

@@ -41,8 +41,6 @@ export class SyncedStore extends EventTarget {
   /** Ends the synchronization. */
   #stopping = new AbortController();
   #isClosed = false;
-  /** @type {Promise<boolean> | undefined} */
-  #persistence;
   /** @type {Promise<void> | undefined} */
   #takeover;
   state = initialState();
@@ -238,8 +236,6 @@ export class SyncedStore extends EventTarget {
         buildsOn,
       });
     });
-    // Only this device has the edit, so the browser should not evict the copy.
-    this.#persistence ??= globalThis.navigator?.storage?.persist?.().catch(() => false);
     // Counting in the database takes longer with each edit that waits.
     const counts = growth === undefined ? undefined : { waiting: this.state.waiting + growth };
     await this.#changed(

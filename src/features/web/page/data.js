@@ -4,6 +4,7 @@
 import { ALL_RIGHTS, assignDatabase } from "../../../../clients/javascript/src/copy/app/accounts.js";
 import { openDatabase } from "../../../../clients/javascript/src/copy/database.js";
 import { applyEdits } from "../../../../clients/javascript/src/copy/edits.js";
+import { persistUnsentWork } from "../../../../clients/javascript/src/copy/persistence.js";
 import { SyncedStore } from "../../../../clients/javascript/src/copy/synced_store.js";
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { Grapevine } from "../../../../clients/javascript/src/grapevine.js";
@@ -135,6 +136,7 @@ export async function open(loadSync) {
 function setOutbox(store) {
   const emitState = () => changes.dispatchEvent(new Event("state"));
   outbox = store;
+  if (store) persistUnsentWork(store);
   outbox?.addEventListener("state", emitState);
   emitState();
 }

@@ -10,6 +10,7 @@ import { throwIfAborted } from "../../platform.js";
 import { openDatabase } from "../database.js";
 import { checkEdit } from "../edits.js";
 import { isSame } from "../merge_patch.js";
+import { persistUnsentWork } from "../persistence.js";
 import * as sync from "../sync/index.js";
 import { SyncedStore } from "../synced_store.js";
 import {
@@ -353,6 +354,7 @@ export class Session {
     const client = withVerifiedReads(this.client, verify);
     /** @type {SyncedStore} */
     const store = new SyncedStore(client, database, this.#options, { ...readable, verify });
+    persistUnsentWork(store);
     if (own) this.#guard(own);
     const isOutdated = !haveSameUser(token, this.client.token) || isCleared || this.#isCleared;
     if (isOutdated || this.isStopped || (assignment && !own)) store.stop();

@@ -122,6 +122,46 @@ test("the guide to sharing quotes the code of the checklist", async () => {
   for (const [, quote] of quotes) assert.ok(code.join().replace(/^ +/gm, "").includes(quote), quote);
 });
 
+test("the checklist warns while a browser that may delete the copy has unsent work", async (t) => {
+  const { cwd, site, start, stop } = await prepare();
+  const browser = await startBrowser();
+  t.after(async () => {
+    await browser.close();
+    await stop("SIGKILL");
+    await rm(cwd, { recursive: true, maxRetries: 3 });
+  });
+  await start();
+  const { page, context } = await visit(browser, "about:blank", { width: 390, height: 760, serviceWorkers: "block" });
+  await context.addInitScript("navigator.storage.persist = async () => false");
+  await page.goto(`${site}?user=ann`);
+  await waitForText(page, "Online");
+  const warning = page.getByRole("alert").filter({ hasText: "only on this device" });
+  const expectWarningUntilSent = async (/** @type {string} */ requests, /** @type {() => Promise<void>} */ work) => {
+    await page.route(requests, (route) => route.abort());
+    await work();
+    await warning.waitFor();
+    await page.reload();
+    await warning.waitFor();
+    assert.deepEqual(await barriers(page), []);
+    await screenshot(page, "checklist-storage");
+    await page.unroute(requests);
+    await page.reload();
+    await waitForText(page, "Van 7");
+    await waitForText(page, "Online");
+    await page.locator(".storage").waitFor({ state: "detached" });
+  };
+  await expectWarningUntilSent("**/v1/kv/**", async () => {
+    await page.getByLabel("Vehicle").fill("Van 7");
+    await press(page, "Add");
+    await page
+      .getByLabel("Add a photo")
+      .setInputFiles({ name: "van.png", mimeType: "image/png", buffer: await page.screenshot() });
+    await waitForPhoto(page, "van.png");
+    await waitForText(page, "Online");
+  });
+  await expectWarningUntilSent("**/v1/merge", () => page.getByRole("checkbox", { name: "Oil" }).click());
+});
+
 test("two users of the checklist work offline, and lose no edit", async (t) => {
   const { cwd, site, node, start, stop } = await prepare();
   const browser = await startBrowser();
