@@ -6,7 +6,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { request as httpRequest } from "node:http";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { Grapevine, uuid } from "../src/client.js";
+import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { Cluster, program, until } from "./cluster.js";
 import { signJwt, trustLogin } from "./login.js";
 import { startSharing, User } from "./sharing.js";
@@ -413,6 +413,18 @@ test("a leaf whose scope lacks the guard responds with 503, and no denial", asyn
     ["behind", "behind", "applied", "rejected"],
   );
   assert.match(results[0].why, /outside the scope/);
+  const copy = await LocalCopy.open(bob, { name: uuid(), collections: ["maps"] });
+  t.after(() => copy.close());
+  await copy.follow("users/ann/boards/7/");
+  for (const key of ["users/ann/boards/7/2", "users/bob/3"]) await copy.collection("").create(key, { text: "new" });
+  await bob.maps.put("users/bob/4", { text: "from elsewhere" });
+  await assert.rejects(copy.sync(), { status: 503 });
+  assert.deepEqual(
+    (await copy.pending()).map(({ key, refusal }) => [key, refusal?.kind]),
+    [["users/ann/boards/7/2", "behind"]],
+  );
+  assert.equal((await bob.maps.get("users/bob/3")).text, "new");
+  assert.equal((await copy.get("maps", "users/bob/4")).fields.text, "from elsewhere");
 });
 
 test("a damaged guard gives 503, and no denial", async (t) => {

@@ -1,4 +1,4 @@
-// Runs the uploads and downloads of one store. It stops with the store, so it serves one token.
+// Runs the uploads and downloads of one store. It stops with the store, so it serves one user.
 
 import { GrapevineError } from "../../../error.js";
 import { formatJson, sleep } from "../../../util.js";
