@@ -213,15 +213,17 @@ for (const layout of [[], ["--replication-factor", "2"]])
         // A has confirmed the creation, but B refuses its repeat.
         [patch({ a: "bad", b: "x" }), [a, "lost download"]],
       ];
+      // B has a deletion only as a repeat, and refuses the creation that A got after it.
+      const recreated = [patch({ a: "x" }), [a], { op: "delete" }, [b], patch({ a: "bad" }), [a], patch({ b: "y" }), [b]];
       await separate("story-", [[], ["bad"], []]);
       const all = [];
-      for (const story of stories)
-        for (const last of [{ op: "delete" }, patch({ a: null })]) {
-          const device = new Device("maps", "story-");
-          all.push(device);
-          await device.reload();
-          for (const step of [...story, last, [b]]) await (step.op ? device.edit(step) : device.sync(...step));
-        }
+      const ended = stories.flatMap((story) => [{ op: "delete" }, patch({ a: null })].map((last) => [...story, last, [b]]));
+      for (const story of [...ended, recreated]) {
+        const device = new Device("maps", "story-");
+        all.push(device);
+        await device.reload();
+        for (const step of story) await (step.op ? device.edit(step) : device.sync(...step));
+      }
       await finishWithoutSchema("story-", all);
     });
 

@@ -5,7 +5,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Grapevine } from "../src/client.js";
-import { Cluster, program } from "./cluster.js";
+import { Cluster, program, until } from "./cluster.js";
 import { editCurrent, openDevice, remove, setAside, untilSynced, update } from "./device.js";
 
 test("records and deletions that a restore has lost are set aside, and can be sent again", async (context) => {
@@ -77,4 +77,30 @@ test("records and deletions that a restore has lost are set aside, and can be se
   assert.deepEqual([await other.maps.get("deleted"), await other.kv.get("deleted-value")], [undefined, undefined]);
   assert.deepEqual([await other.maps.get("again"), (await other.sets.members("deleted-member")).items], [device, []]);
   await assert.rejects(other.contacts.get("deleted-contact"), { kind: "not-found" });
+});
+
+test("a copy near its limit still sets aside what a restore has lost", async (context) => {
+  const cluster = await Cluster.start(1);
+  context.after(() => cluster.close());
+  const [node] = cluster.nodes;
+  const [backup, data, secret] = ["backup", node.name, "secret"].map((name) => join(cluster.directory, name));
+  const other = new Grapevine({ nodes: node.url });
+  execFileSync(program, ["backup", "--node", node.url, "--output", backup], { stdio: "pipe" });
+  for (const key of ["lost1", "lost2", "lost3"]) await other.maps.put(key, { text: "device" });
+  const { copy, link, ids } = await openDevice(context, node, { maxEntities: 3 });
+  link.set("partitioned");
+  await node.kill();
+  await rm(data, { recursive: true });
+  execFileSync(program, ["restore", backup, "--data", data, "--secret-file", secret], { stdio: "pipe" });
+  await node.start(["--token-wait-ms", "50"]);
+  other.newSession();
+  // These need several pages, so the old and the new rows are in the copy together.
+  for (const key of ["new1", "new2", "new3"]) await other.maps.put(key, { text: "x".repeat(300_000) });
+  link.set("open");
+  await until(async () => (await untilSynced(copy, 60)) && !copy.state.deferred, "all records have come");
+  assert.deepEqual(
+    (await setAside(copy)).map(({ key }) => key),
+    ["lost1", "lost2", "lost3"],
+  );
+  assert.deepEqual(await ids(), ["new1", "new2", "new3"]);
 });

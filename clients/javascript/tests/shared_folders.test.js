@@ -493,3 +493,28 @@ test("ticks in a large record arrive, although a node has no time for all of the
   const stored = Object.values((await site.admin().maps.get(`${prefix}1`)).entries);
   assert.equal(stored.filter(({ done }) => done).length, ticks);
 });
+
+test("a user cannot cancel the stamps of an own edit, and keep its other effects", async (t) => {
+  const ann = new User(t, site.cluster);
+  const key = `users/${ann.name}/prices/1`;
+  await site.admin().schemas.put(`users/${ann.name}/prices/`, { properties: { by: { "x-stamp": "editor" } } });
+  await site.admin().maps.put(key, { title: "Pump", price: 5 });
+  const [{ version }] = (await site.admin().maps.list({ prefix: key })).items;
+  const merge = async (number, edit) => {
+    const id = `3f9a61c2-77d0-8b14-8e05-00000000000${number}`;
+    const edits = [{ id, at: Date.now(), collection: "maps", key, ...edit }];
+    return (await ann.request("POST", "/v1/merge", { now: Date.now(), edits })).json().results[0].status;
+  };
+  assert.equal(await merge(9, { op: "delete", supersedes: true }), "applied");
+  const stamp = (await site.admin().maps.get(key)).by;
+  assert.equal(await merge(1, { op: "patch", patch: { price: null, o: {} }, creates: [["o"]], version }), "applied");
+  const record = await site.admin().maps.get(key);
+  assert.deepEqual([record.price, typeof record.by, record.by.includes(ann.name)], [undefined, "string", true], stamp);
+});
+
+test("a copy without a prefix of its own knows offline that its folder is complete", async (t) => {
+  const { bob, board } = await sharedBoard(t);
+  bob.connect(0, "offline");
+  await bob.open({ prefix: [] });
+  assert.deepEqual([bob.copy.state.complete, await bob.keys(board)], [["maps", "counters"], ["1"]]);
+});

@@ -169,14 +169,16 @@ export function baseOf(contact, patch) {
 
 /**
  * Returns what a value is after some edits: the same as on a node that has merged them. An entity
- * whose deletion was refused stays, so that the person sees the reason.
+ * whose deletion was refused stays, so that the person sees the reason, unless a node is only behind.
  * @template V
  * @param {V | undefined} value
  * @param {PendingEdit[]} edits
  * @returns {V | undefined}
  */
 export function applyEdits(value, edits) {
-  const end = edits.findLastIndex((edit) => !edit.refusal || !isRemoval(edit)) + 1;
+  const isRefused = (/** @type {PendingEdit} */ { refusal }) =>
+    refusal && refusal.kind !== "behind";
+  const end = edits.findLastIndex((edit) => !isRefused(edit) || !isRemoval(edit)) + 1;
   const result = edits.slice(0, end).reduce(editedValue, value);
   const fields = memberOf(result, "fields");
   return fields && Object.keys(fields).length === 0 ? undefined : result;

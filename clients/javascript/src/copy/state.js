@@ -22,20 +22,17 @@ export const initialState = () => ({
   folders: {},
 });
 
-/** True if only a later try shows whether the copy can go on: no event says that. @param {Pick<CopyState, "refused" | "isBehind" | "deferred">} state */
-export const needsPolling = ({ refused, isBehind, deferred }) =>
-  Boolean(refused || isBehind || deferred);
+/** No event says when one of these ends, so the copy polls while it lasts. */
+export const POLLED = /** @type {const} */ (["refused", "isBehind", "deferred"]);
 
-/** Returns the collections for all of whose scopes a flag is set. @param {Scope[]} scopes @param {boolean[]} flags */
-export function collectionsWith(scopes, flags) {
-  const names = [...new Set(scopes.map(({ collection }) => collection))];
-  return names.filter((name) =>
+/** Returns the collections for all of whose scopes a flag is set. @param {string[]} names @param {Scope[]} scopes @param {boolean[]} flags */
+const collectionsWith = (names, scopes, flags) =>
+  names.filter((name) =>
     scopes.every(({ collection }, index) => collection !== name || flags[index]),
   );
-}
 
-/** @param {Tables} tables @param {Scope[]} scopes */
-export async function readState({ edits, setAside, meta }, scopes) {
+/** @param {Tables} tables @param {string[]} collections @param {Scope[]} scopes */
+export async function readState({ edits, setAside, meta }, collections, scopes) {
   const [unsent, refused, setAsideCount, progress] = await Promise.all([
     edits.count(),
     edits.count({ index: "refusal" }),
@@ -47,7 +44,7 @@ export async function readState({ edits, setAside, meta }, scopes) {
     waiting: unsent - refused,
     refused,
     setAside: setAsideCount,
-    complete: collectionsWith(scopes, states.map(isComplete)),
+    complete: collectionsWith(collections, scopes, states.map(isComplete)),
     isBehind: states.some((state) => state?.name === "behind"),
     deferred: states.flatMap((state) => omittedOf(state).deferred).length,
     tooLarge: states.flatMap((state) => omittedOf(state).oversized),

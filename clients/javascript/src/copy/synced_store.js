@@ -7,7 +7,7 @@ import { changesOf, isMerged, setAsideChanges } from "./queue.js";
 import { readEntities } from "./reads.js";
 import { rowWriter } from "./rows.js";
 import { COLLECTIONS, FULL_ACCESS, scopesOf } from "./scopes.js";
-import { initialState, needsPolling, readState } from "./state.js";
+import { initialState, POLLED, readState } from "./state.js";
 import { Synchronizer } from "./synchronizer.js";
 import { pathsOf } from "./versions.js";
 
@@ -340,10 +340,10 @@ export class SyncedStore extends EventTarget {
     if (this.#isClosed) return;
     await this.#database.read(["edits", "setAside", "meta"], async (tables) => {
       const [stored, folders = {}] = await Promise.all([
-        readState(tables, this.#scopes),
+        readState(tables, this.#collections, this.#scopes),
         this.folders?.load(tables.meta),
       ]);
-      if (needsPolling(stored) && !needsPolling(this.state)) this.#synchronizer.soon();
+      if (POLLED.some((name) => stored[name] && !this.state[name])) this.#synchronizer.soon();
       this.setState({ ...stored, folders });
     });
   }

@@ -3,7 +3,7 @@
 import { GrapevineError } from "../error.js";
 import { throwIfAborted } from "../platform.js";
 import { sleep } from "../util.js";
-import { collectionsWith, needsPolling } from "./state.js";
+import { POLLED } from "./state.js";
 import { runSyncLoop } from "./sync_loop.js";
 
 /** @import { CopyChange, CopyState } from "../types.js" */
@@ -59,7 +59,7 @@ export class Synchronizer {
 
   startLoop() {
     const { client, scopes, signal, getState } = this.#context;
-    const sync = () => this.run().then(() => !needsPolling(getState()));
+    const sync = () => this.run().then(() => !POLLED.some((name) => getState()[name]));
     if (!signal.aborted) this.soon = runSyncLoop(client, scopes, sync, signal);
   }
 
@@ -143,11 +143,10 @@ export class Synchronizer {
     const followed = folders?.sync(downloadScope);
     // If one fails, the others must not store an old page during the next upload.
     await Promise.allSettled([...own, followed]);
-    const fitting = collectionsWith(scopes, await Promise.all(own));
+    const fits = await Promise.all(own);
     await followed;
     this.hasFailed = false;
     await uploader.noteDownload();
-    const names = new Set(scopes.map(({ collection }) => collection));
-    return [...names].filter((name) => !fitting.includes(name));
+    return [...new Set(scopes.flatMap(({ collection }, index) => (fits[index] ? [] : collection)))];
   }
 }

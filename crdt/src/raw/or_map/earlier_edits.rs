@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, ops::Range};
 use super::{
     OrMapView, OrMapWrite, keys::cancelled_edits, part::Cancellation, write::MAX_PENDING_EDITS,
 };
-use crate::raw::{Dot, Entity, Observation};
+use crate::raw::{Dot, Entity, FieldCell, Observation};
 
 /// Some edits of one client. The name of each edit marker is `client` and then a number.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +18,9 @@ pub struct EarlierEdits {
     pub client: String,
     /// The numbers, as texts of one length.
     pub numbers: Range<String>,
+    /// The fields that a node has written with these edits, such as the name of their editor. The
+    /// client must not cancel those without the rest of the map.
+    pub kept_fields: Vec<String>,
 }
 
 impl EarlierEdits {
@@ -32,6 +35,29 @@ impl EarlierEdits {
     }
 }
 
+impl Entity {
+    /// Returns the cells of the write `dot` that cancels the superseded values for good; none if
+    /// there are none. Their edit markers may be forgotten before the clean-up.
+    #[must_use]
+    pub fn cancel_superseded(&self, dot: Dot) -> Vec<FieldCell> {
+        let cancellations = OrMapView::metadata_fields(self)
+            .filter(|(key, _)| cancelled_edits(key).is_some())
+            .flat_map(|(_, field)| field.cells().filter(|cell| !cell.is_marker()));
+        let Some(time) = cancellations.map(|cell| cell.rank.time()).max() else {
+            return Vec::new();
+        };
+        let map = OrMapView::new(self);
+        let map = map.completed();
+        let mut write = map.write(dot, time, 0);
+        let entries = [&map.entries[..], &map.creations, &map.cancelled].concat();
+        write.cancel_values(&entries, |entry| map.cancelled.contains(entry));
+        for (path, _) in map.masks.iter().filter(|(_, mask)| mask.is_dirty) {
+            write.write_mask(path, &[], false);
+        }
+        write.finish()
+    }
+}
+
 impl OrMapView<'_> {
     /// Returns true if an edit of `client` may still be on its way from another replica.
     #[must_use]
@@ -43,11 +69,15 @@ impl OrMapView<'_> {
 
 impl OrMapWrite<'_> {
     /// Makes this offline edit also cancel the `earlier` ones when they arrive. Call it before any
-    /// change.
-    pub fn supersede(&mut self, earlier: EarlierEdits, is_removal: bool) {
-        // Other edits only avoid a needless conflict, so they leave room for a removal.
-        let limit = MAX_PENDING_EDITS / if is_removal { 1 } else { 2 };
-        if self.map.cancellations.len() < limit {
+    /// change. A map has limited room for that, and keeps half of it for what `is_essential`.
+    pub fn supersede(&mut self, earlier: EarlierEdits, is_essential: bool) {
+        let limit = MAX_PENDING_EDITS / if is_essential { 1 } else { 2 };
+        let pending = self.map.cancellations.iter();
+        if pending
+            .filter(|(key, _)| cancelled_edits(key).is_some())
+            .count()
+            < limit
+        {
             self.earlier_edits = Some(earlier);
             self.cancellation.get_or_insert_with(|| Cancellation {
                 observation: Observation::default(),

@@ -1,5 +1,7 @@
 //! How an observed-remove map is laid out in an entity: the keys of its fields, and their cells.
 
+use std::ops::Range;
+
 use super::{
     earlier_edits::EarlierEdits,
     part::{Content, Part},
@@ -182,8 +184,17 @@ pub(super) fn cancellation_key(
     earlier: Option<&EarlierEdits>,
     is_nested: bool,
 ) -> FieldKey {
-    let edits = earlier.map_or_default(|EarlierEdits { client, numbers }| {
-        format!(" {client} {} {}", numbers.start, numbers.end)
+    let edits = earlier.map_or_default(|edits| {
+        let Range { start, end } = &edits.numbers;
+        let kept = edits
+            .kept_fields
+            .iter()
+            .map(|name| Path::from(&**name).to_string());
+        format!(
+            " {} {start} {end} {} ",
+            edits.client,
+            kept.collect::<String>()
+        )
     });
     let end = if is_nested { PATH_PREFIX } else { "" };
     FieldKey::Attribute(format!("-{}{edits}{end}", dot_text(dot)))
@@ -191,11 +202,12 @@ pub(super) fn cancellation_key(
 
 /// Reads the edits in a result of [`cancellation_key`].
 pub(super) fn cancelled_edits(key: &FieldKey) -> Option<EarlierEdits> {
-    let text = key.attribute()?.trim_end_matches(PATH_PREFIX);
-    let mut words = text.split(' ').skip(1).map(str::to_owned);
+    let (text, _) = key.attribute()?.rsplit_once(' ')?;
+    let mut words = text.splitn(5, ' ').skip(1);
     Some(EarlierEdits {
-        client: words.next()?,
-        numbers: words.next()?..words.next()?,
+        client: words.next()?.to_owned(),
+        numbers: words.next()?.to_owned()..words.next()?.to_owned(),
+        kept_fields: path::names(words.next()?).map(str::to_owned).collect(),
     })
 }
 

@@ -5,7 +5,7 @@
 
 use super::{
     Content, Deadline, Generation, OrMapView, OrMapWrite, Part,
-    keys::{cancelled_edits, field_name, lifetimes_key},
+    keys::{cancellation_key, cancelled_edits, field_name, is_nested_cancellation, lifetimes_key},
     masks::cancelled_path,
 };
 use crate::raw::{FieldCell, FieldKey, Value};
@@ -75,17 +75,23 @@ impl FieldKey {
 }
 
 impl OrMapWrite<'_> {
-    /// Removes the changes of the selected fields from the `cells` of a write.
-    pub fn omit_fields(cells: &mut Vec<FieldCell>, is_selected: impl Fn(&str) -> bool) {
+    /// Removes the changes of the fields `names` from the `cells` of a write.
+    pub fn omit_fields(cells: &mut Vec<FieldCell>, names: &[String]) {
+        let is_selected = |name: &str| names.iter().any(|other| other == name);
         cells.retain_mut(|FieldCell { field, cell }| {
             if let Value::Part(Part(Content::Cancellation(cancellation))) = &mut cell.value {
                 cancellation.fields.retain(|scope| {
                     let scope = scope.as_deref();
                     scope.is_none_or(|text| !is_selected(cancelled_path(field, text).field()))
                 });
-                return !cancellation.fields.is_empty() || cancelled_edits(field).is_some();
+                let Some(mut edits) = cancelled_edits(field) else {
+                    return !cancellation.fields.is_empty();
+                };
+                edits.kept_fields = names.to_vec();
+                *field = cancellation_key(cell.dot, Some(&edits), is_nested_cancellation(field));
+                return true;
             }
-            !field.map_field().is_some_and(&is_selected)
+            !field.map_field().is_some_and(is_selected)
         });
     }
 }

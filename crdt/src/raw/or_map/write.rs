@@ -96,7 +96,9 @@ impl<'a> OrMapWrite<'a> {
             });
         self.generation = generations.max();
         self.client = Some((observation, edit));
-        if is_behind && self.map.cancellations.len() < MAX_PENDING_EDITS {
+        let pending = self.map.cancellations.iter();
+        let pending = pending.filter(|(_, cancellation)| !cancellation.observation.is_empty());
+        if is_behind && pending.count() < MAX_PENDING_EDITS {
             let mut observation = observation.clone();
             if !observation.dots.is_empty() {
                 observation.time = observation.time.max(edit.edit_time);
@@ -356,7 +358,14 @@ impl<'a> OrMapWrite<'a> {
                 .client
                 .is_none_or(|(observation, _)| observation.has_read())
         {
+            // A client that has cleared the map has cancelled its reading with that edit. But that
+            // may be a repeat from before the reading, so data that is on its way must stay.
+            let has_cleared = self.client.is_some_and(|(observation, _)| {
+                observation.generation.is_some() && self.generation_read(observation).is_none()
+            });
+            let paused = self.cancellation.take_if(|_| has_cleared);
             self.cancel_all();
+            self.cancellation = self.cancellation.take().or(paused);
         }
         let new = self.new_generation(Deadline::Never);
         *self.generation.get_or_insert(new)

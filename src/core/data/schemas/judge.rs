@@ -182,7 +182,7 @@ impl<'a> RecordJudge<'a> {
         if !rules.reserved.is_empty() {
             // Most writes name no reserved field, and so keep their merged entity.
             let mut allowed = cells.to_vec();
-            OrMapWrite::omit_fields(&mut allowed, |name| rules.is_reserved(name));
+            OrMapWrite::omit_fields(&mut allowed, &rules.reserved);
             if allowed != *cells {
                 cells = allowed.into();
             }

@@ -135,9 +135,18 @@ pub(super) fn cancellations(entity: &Entity) -> Vec<Dot> {
     field.into_iter().flat_map(dots).collect()
 }
 
-/// Returns the cells of the write `dot` that cancels the stale duplicates; none if there are none.
+/// Returns the cells of the write `dot` that cancels the stale duplicates, or else the edits that a
+/// client has superseded; none if there are none.
 #[must_use]
 pub fn cancel_duplicates(collection: Collection, entity: &Entity, dot: Dot) -> Vec<FieldCell> {
+    let cells = cancel_stale(collection, entity, dot);
+    if cells.is_empty() && collection == Collection::Maps {
+        return entity.cancel_superseded(dot);
+    }
+    cells
+}
+
+fn cancel_stale(collection: Collection, entity: &Entity, dot: Dot) -> Vec<FieldCell> {
     let duplicates = Duplicates::new(entity);
     if duplicates.0.is_empty() {
         return Vec::new();

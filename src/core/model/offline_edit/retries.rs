@@ -71,8 +71,11 @@ impl OfflineEdit {
             Some(marker) => marker.strip_prefix(&client)?.to_owned(),
             None => String::new(),
         };
-        let numbers = first..own;
-        Some(EarlierEdits { client, numbers })
+        Some(EarlierEdits {
+            client,
+            numbers: first..own,
+            kept_fields: Vec::new(),
+        })
     }
 
     /// Returns the earlier edits of the client, and the duplicates of the writes in `observation`.

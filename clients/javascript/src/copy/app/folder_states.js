@@ -23,13 +23,13 @@ export function shownState(folder) {
  * Judges a page of one of the folder's scopes. With `retry`, it is left out, and asked for again later.
  * @param {Folder} folder
  * @param {Pick<ChangesPage, "access" | "awaited">} page
- * @param {boolean} isOvertaken True if another tab has stored a denial since the request.
+ * @param {boolean} missedDenial True if another tab has stored a denial since the request.
  * @returns {{ folder: Folder, action: "store" | "drop" | "retry" | "ignore" }}
  */
-export function judgePage(folder, { access, awaited }, isOvertaken) {
+export function judgePage(folder, { access, awaited }, missedDenial) {
   if (folder.name === "unfollowed") return { folder, action: "ignore" };
   // This node may only lack the revocation.
-  if (folder.name === "dropped" && (awaited || isOvertaken)) return { folder, action: "retry" };
+  if (folder.name === "dropped" && (awaited || missedDenial)) return { folder, action: "retry" };
   if (access === "denied" && !awaited) return { folder: { name: "dropped" }, action: "drop" };
   // This node may only lack the share. If there is nothing to keep yet, the person should know why.
   if (access === "denied")

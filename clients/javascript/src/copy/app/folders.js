@@ -213,13 +213,13 @@ export class Folders {
     const { meta } = tables;
     const { prefix } = scope;
     const before = (await readFolders(meta)).get(prefix) ?? { name: "unfollowed" };
-    const isOvertaken = awaitedOf((await readProgress(meta, scope))?.state) !== awaitedOf(asked);
-    const { folder, action } = judgePage(before, page, isOvertaken);
+    const missedDenial = awaitedOf((await readProgress(meta, scope))?.state) !== awaitedOf(asked);
+    const { folder, action } = judgePage(before, page, missedDenial);
     if (!isSame(before, folder)) await putFolder(meta, prefix, folder);
     if (action === "retry") this.#stale.add(prefix);
     if (action !== "drop") return action;
     const { hasRemoved } = await this.#drop(tables, prefix);
-    for (const other of this.#scopes(prefix))
+    for (const other of this.#scopes(prefix, COLLECTIONS))
       meta.put({ state: { name: "start", awaited: page.token } }, progressKey(other));
     return hasRemoved || before.name !== "dropped" ? "removed" : action;
   }

@@ -177,7 +177,7 @@ async function storeGone(tables, scope, before) {
   tables.meta.put({ state }, progressKey(scope));
   // The upload sends the retained counts again.
   tables.meta.put(1, "countCursor");
-  // These records were created again before the loss.
+  // Some own deletions were followed by a new record. The full read must not take them for lost.
   if (!mayBeLost(before)) await takeUndoneDeletions(tables, scope);
   return { next };
 }

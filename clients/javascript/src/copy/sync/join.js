@@ -55,6 +55,9 @@ function joinOpen(open, edit) {
   // remove the old fields. The deletion therefore stays, with all edits before it.
   const start = open.findLastIndex(isRemoval) + 1;
   const [closed, rest] = [open.slice(0, start), open.slice(start)];
+  // A node may refuse the removal of a member for long. That must not hold up its new addition.
+  if (edit.collection === "sets" && !isRemoval(edit) && closed.at(-1)?.refusal)
+    return [withVersion(edit, edit.version ?? closed[start - 1].version)];
   if (edit.op !== "patch" || edit.collection === "sets")
     return [...closed, ...joinReplacement(rest, edit)];
   // A node has refused the deletion, so the record is visible again. Editing it withdraws that.

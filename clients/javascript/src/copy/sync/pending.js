@@ -3,7 +3,7 @@
 import { GrapevineError } from "../../error.js";
 import { uuid } from "../../util.js";
 import { indexRange } from "../database.js";
-import { editIds } from "../edits.js";
+import { editIds, isRemoval } from "../edits.js";
 import { changeKey, entityEdits, isCount } from "../queue.js";
 import { partsOf } from "./enqueue.js";
 
@@ -119,7 +119,9 @@ async function enqueueSetAside(tables, change) {
     // Only the last value of a key counts. If that has lost, it must not be sent with this one.
     if (heldBy && edit.collection === "kv" && queued.some(({ id }) => id > edit.id)) continue;
     const isNew = heldBy ? edit.isNew : !edit.patch && !edit.version;
-    queue.put({ ...asNewSending(edit), id: edit.id ?? uuid(), state: "waiting", isNew });
+    // A later edit of this copy may have cancelled all that have a lower id, but never saw this one.
+    const id = ((heldBy || isRemoval(edit)) && edit.id) || uuid();
+    queue.put({ ...asNewSending(edit), id, state: "waiting", isNew });
     for (const { seq, ...later } of queued.filter(({ id }) => !edit.id || id > edit.id)) {
       queue.delete(seq);
       queue.put(later);

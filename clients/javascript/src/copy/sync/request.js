@@ -35,6 +35,12 @@ const OVERHEAD_BYTES = 130;
 
 const encoder = new TextEncoder();
 
+/** An edit that is still `sent` has got no response. @param {PendingEdit} edit */
+const withDoubt = (edit) => ({
+  ...edit,
+  mayHaveArrived: edit.mayHaveArrived || edit.state === "sent",
+});
+
 /** Returns the size of some edits in a request. @param {PendingEdit[]} edits */
 export function requestBytes(edits) {
   const forms = edits.map((edit) => requestForm({ ...edit, first_sent: undefined }));
@@ -85,7 +91,8 @@ export async function takeRequest(tables, limits) {
   if (held.length) return { edits: [], rests, held };
   const groups = next.map((linked) => {
     const group = firstGroup(linked, limits);
-    if (linked[0].refusal) rests.set(group[group.length - 1].seq, linked.slice(group.length));
+    if (linked[0].refusal)
+      rests.set(group[group.length - 1].seq, linked.slice(group.length).map(withDoubt));
     return group;
   });
   // After one refused edit of a record, a node can refuse the others in the same request too.
@@ -100,7 +107,7 @@ export async function takeRequest(tables, limits) {
   for (const group of share ? [share] : groups) {
     if (edits.length === count) break;
     const sent = withNewTime(group, newId).map((edit) => {
-      const mayHaveArrived = edit.mayHaveArrived || edit.state === "sent";
+      const { mayHaveArrived } = withDoubt(edit);
       // A request that a node has refused does not count. Neither does one with an update of a Yjs
       // document, which may apply twice, and which the later updates need.
       const first_sent = mayHaveArrived && !edit.buildsOn ? edit.first_sent : Date.now();
@@ -174,7 +181,7 @@ async function heldGrants({ edits: queue, setAside }, next) {
     const cause = stuck.find(({ key }) => folders.some((folder) => key.startsWith(folder)));
     if (!cause) return [];
     const why = `the change of ${cause.key} must arrive first: correct or discard it`;
-    return linked.map((edit) => ({ edit, result: { status: "behind", why } }));
+    return linked.map(withDoubt).map((edit) => ({ edit, result: { status: "behind", why } }));
   });
 }
 

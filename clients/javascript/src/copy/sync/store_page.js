@@ -45,7 +45,9 @@ export async function storePage(tables, scope, before, page, step) {
   if (collection === "maps") await keepDeleted(tables, page, deletedRows);
   if (mayBeLost(before.state)) await dropLostAsDeleted(tables.setAside);
   const excess = await excessOf(tables, scope);
-  if (excess > 0) return clearScope(tables, scope, onOverflow(step, page, { limit, excess }));
+  // Until the sweep, the old rows may be the only copy of lost writes. So they get room of their own.
+  const room = mayBeLost(before.state) && step.rows.sweep === "later" ? limit : 0;
+  if (excess > room) return clearScope(tables, scope, onOverflow(step, page, { limit, excess }));
   if (mayBeLost(before.state) && !mayBeLost(step.state)) await setAsideDeletions(tables, scope);
   const isDoubtful = filter && hasNewMatch && step.state.name === "behind";
   const state = isDoubtful ? { ...step.state, hasDoubtfulRows: true } : step.state;
@@ -76,6 +78,7 @@ async function mergeRows(write, items) {
   let hasNewMatch = false;
   for (const [index, change] of items.entries()) {
     const [key, row] = [keys[index], rows[index]];
+    // A node lists each changed map that fails the filter, also one that this filter never had.
     const isOutside = change.left && (row ? write.isForeign?.(row) : !deleted.get(key));
     if (!hasContent(change) || isOutside) continue;
     const ours = row ?? { value: undefined, clock: deleted.get(key) };
@@ -89,6 +92,7 @@ async function mergeRows(write, items) {
     const current = hasEdits || filter?.excludes({ key, value }) ? undefined : { value };
     changes.push({ collection, key: change.key, current });
     if (kept === ours) continue;
+    // A record that has left the filter is not lost, unless a restore has taken it back.
     if (isOld && mayBeLost(before.state) && (!change.left || filter?.isRolledBack(ours, theirs)))
       setAside(tables.setAside, row, value);
     deleted.delete(key);

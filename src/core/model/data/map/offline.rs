@@ -144,7 +144,9 @@ impl Operation {
             && let Some(earlier) = edit.earlier_edits()
             && (edit.supersedes || write.map().awaits_edits_of(&earlier.client))
         {
-            write.supersede(earlier, is_removal);
+            // Any other edit only avoids a needless conflict, or repeats an earlier cancellation.
+            let is_essential = matches!(self, Self::Delete) || (is_removal && edit.supersedes);
+            write.supersede(earlier, is_essential);
         }
     }
 
