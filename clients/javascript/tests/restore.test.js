@@ -5,7 +5,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Grapevine } from "../src/client.js";
-import { Cluster, program, until } from "./cluster.js";
+import { Cluster, program } from "./cluster.js";
 import { editCurrent, openDevice, remove, setAside, untilSynced, update } from "./device.js";
 
 test("records and deletions that a restore has lost are set aside, and can be sent again", async (context) => {
@@ -86,8 +86,9 @@ test("a copy near its limit still sets aside what a restore has lost", async (co
   const [backup, data, secret] = ["backup", node.name, "secret"].map((name) => join(cluster.directory, name));
   const other = new Grapevine({ nodes: node.url });
   execFileSync(program, ["backup", "--node", node.url, "--output", backup], { stdio: "pipe" });
-  for (const key of ["lost1", "lost2", "lost3"]) await other.maps.put(key, { text: "device" });
-  const { copy, link, ids } = await openDevice(context, node, { maxEntities: 3 });
+  const keysOf = (word) => Array.from({ length: 40 }, (_, number) => `${word}${number}`).sort();
+  for (const key of keysOf("lost")) await other.maps.put(key, { text: "device" });
+  const { copy, link, ids } = await openDevice(context, node, { maxEntities: 40 });
   link.set("partitioned");
   await node.kill();
   await rm(data, { recursive: true });
@@ -95,12 +96,12 @@ test("a copy near its limit still sets aside what a restore has lost", async (co
   await node.start(["--token-wait-ms", "50"]);
   other.newSession();
   // These need several pages, so the old and the new rows are in the copy together.
-  for (const key of ["new1", "new2", "new3"]) await other.maps.put(key, { text: "x".repeat(300_000) });
+  for (const key of keysOf("new")) await other.maps.put(key, { text: "x".repeat(15_000) });
   link.set("open");
-  await until(async () => (await untilSynced(copy, 60)) && !copy.state.deferred, "all records have come");
+  await untilSynced(copy, 60);
   assert.deepEqual(
     (await setAside(copy)).map(({ key }) => key),
-    ["lost1", "lost2", "lost3"],
+    keysOf("lost"),
   );
-  assert.deepEqual(await ids(), ["new1", "new2", "new3"]);
+  assert.deepEqual(await ids(), keysOf("new"));
 });
