@@ -235,6 +235,7 @@ impl Forwarding<'_> {
         let Forwarder { local, server, .. } = self.forwarder;
         let options = WriteOptions {
             origin: self.forwarder.origin(self.caller),
+            shares: self.caller.shares.clone(),
             needs: self.needs.within(partitions),
             routes,
             is_read: self.commits == Commits::None,

@@ -3,17 +3,17 @@
 use std::{fmt::Debug, net::IpAddr};
 
 use grapevine_access::{Grants, is_blocked};
-use grapevine_data::{Caller, Clients, ServiceError, UsedShares};
+use grapevine_data::{Caller, Clients, ServiceError};
 use grapevine_model::{Grant, GrantDraft, GrantId};
 use grapevine_store::Store;
 use serde::{Deserialize, Serialize};
 
-/// The client of a forwarded request, and the settings of its coordinator.
+/// The client of a forwarded request, and the settings of its coordinator. Hints store it on the
+/// disk, so its fields must stay.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Origin {
     /// The access token with its id.
     pub(super) grant: Option<(GrantId, GrantDraft)>,
-    pub(super) shares: UsedShares,
     pub(super) now_ms: u64,
     pub(super) region: Option<String>,
     /// The address of a client with no token or a public one. Its limits apply to this address.
@@ -30,7 +30,6 @@ impl Origin {
         };
         Self {
             grant: grant.map(|grant| (grant.id(), draft(grant))),
-            shares: caller.shares.clone(),
             now_ms: caller.clock.unix_ms(),
             region: region.map(str::to_owned),
             address: (grant.is_none() || caller.principal.is_public())
@@ -44,9 +43,7 @@ impl Origin {
             .grant
             .clone()
             .map(|(id, draft)| Grant::transient(id, draft, 0));
-        let mut caller = clients.admit_forwarded(grant, self.address);
-        caller.shares = self.shares.clone();
-        caller
+        clients.admit_forwarded(grant, self.address)
     }
 
     pub(crate) fn token_id(&self) -> Option<GrantId> {

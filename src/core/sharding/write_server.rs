@@ -19,7 +19,7 @@ use grapevine_access::{Account, CommandTimer};
 use grapevine_cluster::calls::{Call, Endpoint, Handler};
 use grapevine_data::{
     Caller, Command, CommitContext, DataView, EditSource, EncodedReply, EncodedWrite, Features,
-    Full, OtherPartitions, Reader, Reply, ServiceError, Write, WriteList, WriteReceipt,
+    Full, OtherPartitions, Reader, Reply, ServiceError, UsedShares, Write, WriteList, WriteReceipt,
     cbor::{self, Cbor},
     run_all, try_map,
 };
@@ -59,6 +59,7 @@ pub(crate) struct WriteCall {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct WriteOptions {
     pub(super) origin: Origin,
+    pub(super) shares: UsedShares,
     pub(super) needs: RequiredWrites,
     /// The replicas from which changes of entities with references read other partitions.
     pub(super) routes: Routes,
@@ -202,10 +203,11 @@ impl WriteServer {
     /// Runs `writes` on this node.
     pub(super) async fn run(
         &self,
-        options: WriteOptions,
-        caller: Caller,
+        mut options: WriteOptions,
+        mut caller: Caller,
         writes: Vec<Write>,
     ) -> Result<WriteResponse, ServiceError> {
+        caller.shares = mem::take(&mut options.shares);
         let partitions: PartitionSet = writes.iter().map(|write| write.id.partition()).collect();
         self.wait_for_client(&caller, partitions, &options.needs, &writes)
             .await?;
