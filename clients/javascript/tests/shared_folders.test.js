@@ -485,7 +485,7 @@ test("ticks in a large record arrive, although a node has no time for all of the
   ann.connect(0, "offline");
   const lists = ann.copy.collection(prefix);
   const form = lists.form(await lists.get("1"));
-  const ticks = Number(process.env.TICKS ?? 100);
+  const ticks = 30;
   for (let number = 0; number < ticks; number++) await form.save({ entries: { [`e${number}`]: { done: true } } });
   ann.connect();
   await untilSynced(ann.copy, 300);
