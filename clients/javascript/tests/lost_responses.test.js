@@ -12,6 +12,7 @@ import { COLLECTIONS, Dictionary, plainValue, seededChoice } from "./dictionary.
 const SEED = Number(process.env.SEED ?? 0);
 const HISTORIES = Number(process.env.HISTORIES ?? 14);
 const STEPS = 8;
+const isObject = (value) => value?.constructor === Object;
 
 const realFetch = globalThis.fetch;
 /** @type {Map<string, Device>} */
@@ -27,6 +28,8 @@ class Device {
   log = [];
   /** @type {RequestInit[]} The requests that are still on their way. */
   delayed = [];
+  /** True if a node may go on without an earlier edit, because only that node refuses it. */
+  isRefusedSomewhere = false;
   #fault = "offline";
   #node = "";
   /** @type {LocalCopy} */
@@ -100,7 +103,10 @@ class Device {
       const body = this.collection === "maps" ? { fields: json } : json;
       const hasConflicts = ["maps", "contacts"].includes(this.collection);
       const conflicts = hasConflicts ? await (await realFetch(`${url}/conflicts`)).json() : {};
-      return [plainValue(this.collection, response.status === 404 ? undefined : body), conflicts.items ?? []];
+      // "Limits" in `merging.md`: a value stays as a conflict if a node that lacks it turns it into an object.
+      const isLimit = ({ value, shown }) => this.isRefusedSomewhere && !isObject(value) && isObject(shown.value);
+      const listed = (conflicts.items ?? []).filter((conflict) => !isLimit(conflict));
+      return [plainValue(this.collection, response.status === 404 ? undefined : body), listed];
     };
     // Nodes cancel duplicates in the background.
     const expected = [this.model.value, []];
@@ -189,6 +195,7 @@ for (const layout of [[], ["--replication-factor", "2"]])
       const all = Array.from({ length: HISTORIES }, () => new Device("maps", "strict-"));
       const histories = all.map(async (device, index) => {
         const choose = seededChoice(SEED + index);
+        device.isRefusedSomewhere = true;
         device.log.push(`SEED=${SEED + index} with ${cluster.urls}`);
         await device.reload();
         for (let step = 0; step < STEPS; step++) {

@@ -344,10 +344,6 @@ async fn an_edit_in_the_words_of_0_5_is_rejected_and_changes_nothing() {
 async fn a_removal_from_a_set_waits_for_the_addition_that_its_client_had_read() {
     let start = || TestNode::start_api().service(|options| options.token_wait = Duration::ZERO);
     let (near, far) = (start().await, start().await);
-    // A replica of a sharded run cannot be left behind in this way.
-    if crate::support::shards::is_sharded_run() {
-        return;
-    }
     let read = Item::new(&near, "sets");
     assert!(
         read.write(json!({"op": "put", "members": ["a", "b"]}))
