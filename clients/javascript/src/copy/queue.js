@@ -1,5 +1,5 @@
 // The queue has the *edits* that no node has stored yet. Those of one record are its *change*.
-// The edits of one `batch` have the same `batch`.
+// The edits of one call of `copy.batch` have the same id in `batch`.
 
 import { editsOf, entityOf } from "./database.js";
 
@@ -21,6 +21,12 @@ export const isCount = ({ collection }) => collection === "counters";
 
 /** @param {{ status: string }} result */
 export const isMerged = ({ status }) => status === "applied" || status === "already_there";
+
+/** An edit that is still `sent` has got no response. @param {PendingEdit} edit */
+export const withDoubt = (edit) => ({
+  ...edit,
+  mayHaveArrived: edit.mayHaveArrived || edit.state === "sent",
+});
 
 /** True if a later edit in the same request can end the refusal. @param {Refusal} refusal */
 export const judgesResult = ({ kind, errors }) => kind === "over_quota" || errors.length > 0;

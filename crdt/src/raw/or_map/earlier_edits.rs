@@ -20,7 +20,7 @@ pub struct EarlierEdits {
     pub numbers: Range<String>,
     /// The fields that a node has written with these edits, such as the name of their editor. The
     /// client must not cancel those without the rest of the map.
-    pub kept_fields: Vec<String>,
+    pub exempt_fields: Vec<String>,
 }
 
 impl EarlierEdits {

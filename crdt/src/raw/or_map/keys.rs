@@ -186,14 +186,14 @@ pub(super) fn cancellation_key(
 ) -> FieldKey {
     let edits = earlier.map_or_default(|edits| {
         let Range { start, end } = &edits.numbers;
-        let kept = edits
-            .kept_fields
+        let exempt = edits
+            .exempt_fields
             .iter()
             .map(|name| Path::from(&**name).to_string());
         format!(
             " {} {start} {end} {} ",
             edits.client,
-            kept.collect::<String>()
+            exempt.collect::<String>()
         )
     });
     let end = if is_nested { PATH_PREFIX } else { "" };
@@ -207,7 +207,7 @@ pub(super) fn cancelled_edits(key: &FieldKey) -> Option<EarlierEdits> {
     Some(EarlierEdits {
         client: words.next()?.to_owned(),
         numbers: words.next()?.to_owned()..words.next()?.to_owned(),
-        kept_fields: path::names(words.next()?).map(str::to_owned).collect(),
+        exempt_fields: path::names(words.next()?).map(str::to_owned).collect(),
     })
 }
 

@@ -73,12 +73,12 @@ impl<'a> OrMapView<'a> {
         let mut cancelled = BTreeSet::new();
         for (key, cancellation) in self.cancellations.clone() {
             let observation = &cancellation.observation;
-            let (own, kept) = cancelled_edits(key)
-                .map_or_default(|edits| (edits.writes(self.entity), edits.kept_fields));
+            let (own, exempt) = cancelled_edits(key)
+                .map_or_default(|edits| (edits.writes(self.entity), edits.exempt_fields));
             // The time protects later writes from a version that names dots of the future.
             let is_observed = |entry: &Entry<'_>| {
                 let Cell { dot, rank, .. } = entry.cell;
-                (own.contains(dot) && kept.iter().all(|name| name != entry.name))
+                (own.contains(dot) && exempt.iter().all(|name| name != entry.name))
                     || (observation.covers(*dot) && rank.time() <= observation.time)
             };
             for scope in &cancellation.fields {

@@ -87,7 +87,7 @@ impl OrMapWrite<'_> {
                 let Some(mut edits) = cancelled_edits(field) else {
                     return !cancellation.fields.is_empty();
                 };
-                edits.kept_fields = names.to_vec();
+                edits.exempt_fields = names.to_vec();
                 *field = cancellation_key(cell.dot, Some(&edits), is_nested_cancellation(field));
                 return true;
             }

@@ -74,7 +74,7 @@ impl OfflineEdit {
         Some(EarlierEdits {
             client,
             numbers: first..own,
-            kept_fields: Vec::new(),
+            exempt_fields: Vec::new(),
         })
     }
 

@@ -6,10 +6,19 @@
 // B. Both change the board, so all four edits are linked.
 
 import { formatJson } from "../../util.js";
-import { editsOf, entityOf, indexRange, prefixRange } from "../database.js";
+import { editsOf, entityOf, indexRange } from "../database.js";
 import { editIds, requestForm } from "../edits.js";
 import { grantsRole } from "../members.js";
-import { changeKey, groupBy, isCount, judgesResult, MAX_EDITS, readUnconfirmed } from "../queue.js";
+import {
+  changeKey,
+  groupBy,
+  isCount,
+  judgesResult,
+  MAX_EDITS,
+  readUnconfirmed,
+  withDoubt,
+} from "../queue.js";
+import { folderEdits, heldGrants, isNewGrant } from "./grants.js";
 import { withNewId } from "./join.js";
 import { removesInMap } from "./map_change.js";
 
@@ -26,20 +35,10 @@ import { removesInMap } from "./map_change.js";
 /** The edits that got no response go first. */
 const DUE_STATES = ["sent", "waiting"];
 const isDue = (/** @type {PendingEdit} */ { state }) => DUE_STATES.includes(state);
-/** A node may have an edit that was sent, so holding it back would protect nothing. */
-const isNewGrant = (/** @type {PendingEdit} */ edit) => edit.state !== "sent" && grantsRole(edit);
-/** The collections in which an edit can remove something from a shared folder. */
-const FOLDER_COLLECTIONS = ["maps", "kv", "sets"];
 /** A request adds up to this many bytes to each edit: `group`, `follows` and `first_sent`. */
 const OVERHEAD_BYTES = 130;
 
 const encoder = new TextEncoder();
-
-/** An edit that is still `sent` has got no response. @param {PendingEdit} edit */
-const withDoubt = (edit) => ({
-  ...edit,
-  mayHaveArrived: edit.mayHaveArrived || edit.state === "sent",
-});
 
 /** Returns the size of some edits in a request. @param {PendingEdit[]} edits */
 export function requestBytes(edits) {
@@ -147,42 +146,6 @@ async function readNext(queue, lineBytes) {
   const awaited = [...delayed, ...inFolders];
   const first = awaited.length ? (await readLinked(queue, awaited)).filter(isPlain) : [];
   return first.length ? first : all;
-}
-
-/** Returns the first edits in the folders of some guards. @param {EditQueue} queue @param {PendingEdit[]} guards @returns {Promise<PendingEdit[]>} */
-async function folderEdits(queue, guards) {
-  const reads = [...new Set(guards.map(({ key }) => `${key}/`))].flatMap((folder) =>
-    FOLDER_COLLECTIONS.map((collection) =>
-      queue.list({ ...prefixRange(collection, folder), index: "entity" }, MAX_EDITS),
-    ),
-  );
-  return (await Promise.all(reads)).flat();
-}
-
-/**
- * Refuses the edits that give a role while an edit in their folder is refused, or is an old repeat.
- * @param {Tables} tables
- * @param {PendingEdit[][]} next
- * @returns {Promise<import("./results.js").EditResult[]>}
- */
-async function heldGrants({ edits: queue, setAside }, next) {
-  const grants = next.flat().filter(isNewGrant);
-  if (grants.length === 0) return [];
-  const nextSeqs = new Set(next.flat().map(({ seq }) => seq));
-  /** @type {PendingEdit[]} */
-  const stuck = [
-    ...(await folderEdits(queue, grants)).filter(
-      ({ refusal, seq }) => refusal && !nextSeqs.has(seq),
-    ),
-    ...(await setAside.list()).flatMap(({ edit }) => (edit.heldBy ? edit : [])),
-  ];
-  return next.flatMap((linked) => {
-    const folders = linked.filter(isNewGrant).map(({ key }) => `${key}/`);
-    const cause = stuck.find(({ key }) => folders.some((folder) => key.startsWith(folder)));
-    if (!cause) return [];
-    const why = `the change of ${cause.key} must arrive first: correct or discard it`;
-    return linked.map(withDoubt).map((edit) => ({ edit, result: { status: "behind", why } }));
-  });
 }
 
 /**

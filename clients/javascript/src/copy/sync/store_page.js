@@ -86,12 +86,12 @@ async function mergeRows(write, items) {
     const isOld = row && rule.mode !== "behind" && isBefore(row, rule);
     // An omitted value completes its full read, which replaces even a newer row.
     const replaces = rule.mode === "replace" || (isOld && omitted.has(key));
-    const kept = replaces ? theirs : newerState(collection, ours, theirs, rule.mode === "behind");
-    const { value, clock } = kept;
+    const winner = replaces ? theirs : newerState(collection, ours, theirs, rule.mode === "behind");
+    const { value, clock } = winner;
     // Without edits that wait, readers can take the value as it is.
     const current = hasEdits || filter?.excludes({ key, value }) ? undefined : { value };
     changes.push({ collection, key: change.key, current });
-    if (kept === ours) continue;
+    if (winner === ours) continue;
     // A record that has left the filter is not lost, unless a restore has taken it back.
     if (isOld && mayBeLost(before.state) && (!change.left || filter?.isRolledBack(ours, theirs)))
       setAside(tables.setAside, row, value);

@@ -8,7 +8,7 @@ import { throwIfAborted } from "../../platform.js";
 import { entityOf, indexRange } from "../database.js";
 import { isRemoval, requestForm } from "../edits.js";
 import { noteMissing } from "../own_edits.js";
-import { isCount, isMerged, MAX_EDITS, readRecent } from "../queue.js";
+import { isCount, isMerged, MAX_EDITS, readRecent, readUnconfirmed } from "../queue.js";
 import {
   fitting,
   groupsOf,
@@ -250,10 +250,10 @@ export class Uploader {
    * @param {boolean} [all] Also sends those that a download has followed.
    */
   async repeatMerged(all) {
-    const [downloaded, recent] = await this.#database.read(["meta"], ({ meta }) =>
-      Promise.all([meta.get("downloaded"), readRecent(meta)]),
+    const [unconfirmed, recent] = await this.#database.read(["meta"], ({ meta }) =>
+      Promise.all([readUnconfirmed(meta), readRecent(meta)]),
     );
-    await this.#repeat(recent, all ? 0 : recent.findIndex(({ id }) => id === downloaded) + 1);
+    await this.#repeat(recent, all ? 0 : recent.length - unconfirmed.length);
     return recent.length > 0;
   }
 

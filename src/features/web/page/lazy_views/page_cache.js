@@ -54,6 +54,7 @@ const NESTED = [
   "../client/copy/sync/deleted",
   "../client/copy/sync/download",
   "../client/copy/sync/enqueue",
+  "../client/copy/sync/grants",
   "../client/copy/sync/index",
   "../client/copy/sync/join",
   "../client/copy/sync/map_change",
