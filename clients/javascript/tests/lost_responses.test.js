@@ -189,7 +189,9 @@ for (const layout of [[], ["--replication-factor", "2"]])
       await finish(all);
     }
 
-    test("so do those with refusals, corrections and separated nodes", { skip: layout.length > 0 }, async () => {
+    test("random histories with refusals and separated nodes end as in a plain dictionary", {
+      skip: layout.length > 0,
+    }, async () => {
       const faults = ["none", "none", "lost request", "lost response", "lost response", "lost download"];
       await separate("strict-", [["four"], ["four", "three"], ["four"]]);
       const all = Array.from({ length: HISTORIES }, () => new Device("maps", "strict-"));

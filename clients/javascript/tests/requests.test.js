@@ -309,3 +309,15 @@ test("members get a token only while they are known to be current, and never a n
   await grapevine.discover();
   assert.deepEqual(grapevine.nodes, [url]);
 });
+
+test("a tag that a proxy has weakened is still a condition, and no response may be cached", async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.close());
+  const client = new Grapevine({ nodes: cluster.nodes[0].url });
+  await client.kv.put("tagged", "old");
+  const { headers } = await client.kv.get("tagged");
+  assert.equal(headers.get("Cache-Control"), "no-store");
+  const put = () => client.request("PUT", "/v1/kv/tagged", { body: "new", headers: { "If-Match": `W/${headers.get("ETag")}` } });
+  await put();
+  await assert.rejects(put(), { status: 412 });
+});

@@ -8,19 +8,33 @@ import { Grapevine } from "../src/client.js";
 import { Cluster, program } from "./cluster.js";
 import { editCurrent, openDevice, remove, setAside, untilSynced, update } from "./device.js";
 
-test("records and deletions that a restore has lost are set aside, and can be sent again", async (context) => {
+/** Starts a node that can go back to a backup. */
+async function startNode(context) {
   const cluster = await Cluster.start(1);
   context.after(() => cluster.close());
   const [node] = cluster.nodes;
   const [backup, data, secret] = ["backup", node.name, "secret"].map((name) => join(cluster.directory, name));
   const other = new Grapevine({ nodes: node.url });
+  const backUp = () => execFileSync(program, ["backup", "--node", node.url, "--output", backup], { stdio: "pipe" });
+  const restore = async () => {
+    await node.kill();
+    await rm(data, { recursive: true });
+    execFileSync(program, ["restore", backup, "--data", data, "--secret-file", secret], { stdio: "pipe" });
+    await node.start(["--token-wait-ms", "50"]);
+    other.newSession();
+  };
+  return { node, other, backUp, restore };
+}
+
+test("records and deletions that a restore has lost are set aside, and can be sent again", async (context) => {
+  const { node, other, backUp, restore } = await startNode(context);
   for (const key of ["same", "older", "newer", "diverged", "deleted", "again"]) await other.maps.put(key, { text: "backup" });
   await other.contacts.put("ada", { name: "Ada", note: "backup" });
   await other.counters.increment("count", 2);
   await other.contacts.put("deleted-contact", { name: "Bo" });
   for (const key of ["deleted-value", "replaced-value"]) await other.kv.put(key, "backup");
   await other.sets.add("deleted-member", "backup");
-  execFileSync(program, ["backup", "--node", node.url, "--output", backup], { stdio: "pipe" });
+  backUp();
 
   await other.contacts.put("ada", { name: "Ada", phones: [{ number: "+1 555 0100" }], groups: ["crew"] });
   await other.contacts.put("joan", { name: "Joan", phones: [{ number: "+1 555 0101" }] });
@@ -43,11 +57,7 @@ test("records and deletions that a restore has lost are set aside, and can be se
   link.set("partitioned");
   await update(notes, "edited", { rank: 1 });
 
-  await node.kill();
-  await rm(data, { recursive: true });
-  execFileSync(program, ["restore", backup, "--data", data, "--secret-file", secret], { stdio: "pipe" });
-  await node.start(["--token-wait-ms", "50"]);
-  other.newSession();
+  await restore();
   await other.maps.put("newer", { text: "after" });
   await other.kv.put("replaced-value", "after");
   await other.maps.patch("diverged", { rank: 7 });
@@ -80,21 +90,13 @@ test("records and deletions that a restore has lost are set aside, and can be se
 });
 
 test("a copy near its limit still sets aside what a restore has lost", async (context) => {
-  const cluster = await Cluster.start(1);
-  context.after(() => cluster.close());
-  const [node] = cluster.nodes;
-  const [backup, data, secret] = ["backup", node.name, "secret"].map((name) => join(cluster.directory, name));
-  const other = new Grapevine({ nodes: node.url });
-  execFileSync(program, ["backup", "--node", node.url, "--output", backup], { stdio: "pipe" });
+  const { node, other, backUp, restore } = await startNode(context);
+  backUp();
   const keysOf = (word) => Array.from({ length: 40 }, (_, number) => `${word}${number}`).sort();
   for (const key of keysOf("lost")) await other.maps.put(key, { text: "device" });
   const { copy, link, ids } = await openDevice(context, node, { maxEntities: 40 });
   link.set("partitioned");
-  await node.kill();
-  await rm(data, { recursive: true });
-  execFileSync(program, ["restore", backup, "--data", data, "--secret-file", secret], { stdio: "pipe" });
-  await node.start(["--token-wait-ms", "50"]);
-  other.newSession();
+  await restore();
   // These need several pages, so the old and the new rows are in the copy together.
   for (const key of keysOf("new")) await other.maps.put(key, { text: "x".repeat(15_000) });
   link.set("open");

@@ -37,6 +37,18 @@ async function sharedBoard(t, role = "write") {
   return { ann, bob, board, share, cards };
 }
 
+/** Bob reads the board after each request of Ann, as if her line broke there. */
+function readAfterEachMerge(ann, bob) {
+  const seen = [];
+  const forward = ann.forward.bind(ann);
+  ann.forward = async (url, request) => {
+    const response = await forward(url, request);
+    if (url.pathname === "/v1/merge") seen.push((await bob.request("GET", `/v1/maps?prefix=${ann.board()}`)).text);
+    return response;
+  };
+  return seen;
+}
+
 /** Returns the states that a folder has had since now. @param {TestContext} t @param {User} user @param {string} board */
 function statesOf(t, user, board) {
   /** @type {unknown[]} */
@@ -275,14 +287,7 @@ test("a share does not overtake the removal of private values", async (t) => {
     if (!hasGuard) await createGuard();
     for (const id of ["1", "2"]) await update(cards, id, { pin: null });
     await ann.copy.share(ann.board(), bob.member, "read");
-    // Bob reads after each request of Ann, as if her line broke there.
-    const seen = [];
-    const forward = ann.forward.bind(ann);
-    ann.forward = async (url, request) => {
-      const response = await forward(url, request);
-      if (url.pathname === "/v1/merge") seen.push((await bob.request("GET", `/v1/maps?prefix=${ann.board()}`)).text);
-      return response;
-    };
+    const seen = readAfterEachMerge(ann, bob);
     ann.connect();
     await untilSynced(ann.copy);
     assert.doesNotMatch(seen.join(), /private/);
@@ -303,13 +308,7 @@ test("a share waits for a refused or replaced removal in its folder", async (t) 
     await update(cards, "1", { pin: null, title: isRefused ? "x".repeat(30_000) : "Pump" });
     await ann.copy.share(ann.board(), bob.member, "read");
     if (!isRefused) await update(cards, "1", { pin: "public" });
-    const seen = [];
-    const forward = ann.forward.bind(ann);
-    ann.forward = async (url, request) => {
-      const response = await forward(url, request);
-      if (url.pathname === "/v1/merge") seen.push((await bob.request("GET", `/v1/maps?prefix=${ann.board()}`)).text);
-      return response;
-    };
+    const seen = readAfterEachMerge(ann, bob);
     ann.connect();
     await untilSynced(ann.copy);
     if (isRefused) {
@@ -517,4 +516,39 @@ test("a copy without a prefix of its own knows offline that its folder is comple
   bob.connect(0, "offline");
   await bob.open({ prefix: [] });
   assert.deepEqual([bob.copy.state.complete, await bob.keys(board)], [["maps", "counters"], ["1"]]);
+});
+
+test("a corrected creation of an immutable record is stored, also after a lost response", async (t) => {
+  const ann = await new User(t, site.cluster).open();
+  const prefix = `users/${ann.name}/receipts/`;
+  await site.admin().schemas.put(prefix, { "x-immutable": true, properties: { sum: { minimum: 0 } } });
+  const receipts = ann.copy.collection(prefix);
+  ann.connect(0, "lost response");
+  await receipts.create("1", { item: "tea", sum: -1 });
+  await assert.rejects(ann.copy.sync());
+  ann.connect();
+  await untilSynced(ann.copy);
+  await update(receipts, "1", { sum: 1 });
+  await untilSynced(ann.copy);
+  assert.deepEqual([await ann.copy.pending(), await site.admin().maps.get(`${prefix}1`)], [[], { item: "tea", sum: 1 }]);
+});
+
+test("a member that is removed on a node without it stays removed, and can be added again", async (t) => {
+  const ann = await new User(t, site.cluster).open({ collections: ["sets"] });
+  const key = `users/${ann.name}/tags`;
+  const edit = (patch) => ann.copy.edit({ collection: "sets", key, op: "patch", patch });
+  await site.cluster.cut("node-2");
+  await site.admin().sets.add(key, "gone", "back");
+  await untilSynced(ann.copy);
+  ann.connect(1);
+  for (const member of ["gone", "back"]) await edit({ remove: [member] });
+  await untilSynced(ann.copy);
+  assert.deepEqual([await refusals(ann.copy), await ann.copy.get("sets", key)], [["behind", "behind"], undefined]);
+  await edit({ add: ["back"] });
+  await untilSynced(ann.copy);
+  assert.deepEqual(await refusals(ann.copy), ["behind"]);
+  await site.cluster.heal();
+  await untilSynced(ann.copy);
+  await site.cluster.heal();
+  assert.deepEqual([await ann.copy.pending(), (await site.admin().sets.members(key)).items], [[], ["back"]]);
 });
