@@ -2,7 +2,7 @@
 
 use grapevine_contacts::{
     Card, CardFile, WriteStamp,
-    csv::{ColumnMap, RowReader},
+    csv::{CsvOptions, RowReader},
     read_contact,
     vcard::edit::import_alone,
 };
@@ -20,7 +20,7 @@ pub(super) fn run(bytes: &[u8]) {
             import(&card);
         }
     }
-    if let Ok(Ok(mut rows)) = RowReader::open(|| Ok(bytes), None, &ColumnMap::default()) {
+    if let Ok(Ok(mut rows)) = RowReader::open(|| Ok(bytes), &CsvOptions::default()) {
         let cards = std::iter::from_fn(|| rows.next_card().expect("memory can be read"));
         cards
             .take(MAX_CARDS)

@@ -31,6 +31,7 @@ mod nodes;
 mod serve;
 mod store;
 mod stress;
+mod table_file;
 mod terminal;
 
 pub use command::{command, run};

@@ -12,9 +12,12 @@ async fn an_import_has_a_preview_and_can_be_undone_after_a_restart() {
     let file = site.data("crew.csv");
     std::fs::write(&file, b"Name,Shoe\nJos\xe9 Garc\xeda,41\n").expect("the file can be written");
     let file = file.to_str().expect("the path is UTF-8");
-    let preview = text_of(&url(&first), &["contacts", "import", file, "--dry-run"]);
+    let import = ["contacts", "import", file, "--charset=latin1", "--dry-run"];
+    let refusal = error_message(&run_on(&url(&first), &import[..3]));
+    assert!(refusal.contains("--charset windows-1252"), "{refusal}");
+    let preview = text_of(&url(&first), &import);
     for text in [
-        "(guessed",
+        "windows-1252",
         "Shoe",
         "ignore",
         "José García",
@@ -23,8 +26,8 @@ async fn an_import_has_a_preview_and_can_be_undone_after_a_restart() {
     ] {
         assert!(preview.contains(text), "{preview}");
     }
-    let hints = error_message(&run_on(&url(&first), &["contacts", "import", file]));
-    assert!(hints.contains("guessed the charset"), "{hints}");
+    let hints = error_message(&run_on(&url(&first), &import[..4]));
+    assert!(hints.contains("read as windows-1252"), "{hints}");
     first.shutdown().await;
 
     let second = site.start("one", &[]).secret().await;

@@ -3,6 +3,7 @@
 mod export;
 mod import;
 mod round_trip;
+mod saved;
 
 use std::{collections::BTreeMap, process::Output};
 

@@ -1829,13 +1829,13 @@ export interface ImportFile {
    */
   charset: string;
   /**
-   * True if the node had to guess the charset. Then check the letters of some names.
-   */
-  charset_guessed: boolean;
-  /**
    * The columns of a CSV file, in order.
    */
   columns: ImportColumn[];
+  /**
+   * The character between the cells of a CSV file.
+   */
+  delimiter?: string | null;
   /**
    * The fields that `map` can give to a column.
    */

@@ -162,18 +162,18 @@ export class Contacts {
    * `dryRun` gives the same report and writes nothing. `name` is for the list of imports.
    * New contacts go into `group`. By default, each import has its own group; "" means none.
    * @param {Blob | string} file
-   * @param {{ type: "text/vcard" | "text/csv" | (string & {}), map?: string, name?: string,
-   *   group?: string, dryRun?: boolean, restore?: boolean, onCard?: (card: CardReport) => void,
-   *   signal?: AbortSignal }} options
+   * @param {{ type: "text/vcard" | "text/csv" | (string & {}), map?: string, delimiter?: string,
+   *   name?: string, group?: string, dryRun?: boolean, restore?: boolean,
+   *   onCard?: (card: CardReport) => void, signal?: AbortSignal }} options
    * @returns {Promise<ImportCounts>}
    */
-  async import(file, { type, map, name, group, dryRun, restore, onCard = () => {}, signal }) {
+  async import(file, { type, map, delimiter, name, group, dryRun, restore, onCard = () => {}, signal }) {
     const headers = { "Content-Type": type, Accept: "application/x-ndjson" };
     const call = {
       body: file,
       headers,
       // An empty parameter is not sent, and the node trims the name.
-      query: { map, name, group: group === "" ? " " : group, restore, dry_run: dryRun },
+      query: { map, delimiter, name, group: group === "" ? " " : group, restore, dry_run: dryRun },
       signal,
       timeoutMs: 3_600_000,
       repeatable: true,

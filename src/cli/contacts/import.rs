@@ -3,19 +3,21 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, Read},
-    path::{Path, PathBuf},
+    io::{self, BufRead as _, Read},
+    path::PathBuf,
 };
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use grapevine_client::{
     CardReport, CardStatus, Client, ClientError, ContactsFile, ImportColumn, ImportCounts,
-    ImportReport,
+    ImportFile, ImportReport,
 };
+use grapevine_table::delimiter_name;
 
 use crate::{
     contacts::text::described,
+    table_file::{TableArgs, TableFile, extension},
     terminal::{
         Column, Output, counted,
         input::{Input, file_name},
@@ -43,9 +45,8 @@ pub(crate) struct Import {
     /// docs/guides/import.md)
     #[arg(long)]
     map: Option<String>,
-    /// Character set of text that does not declare one [default: detected]
-    #[arg(long)]
-    charset: Option<String>,
+    #[command(flatten)]
+    table: TableArgs,
     /// Group for the new contacts; "" for none [default: a new group for this import]
     #[arg(long)]
     group: Option<String>,
@@ -61,7 +62,7 @@ pub(crate) struct Import {
 enum Format {
     /// vCard 2.1, 3.0 or 4.0
     Vcard,
-    /// CSV with a header row
+    /// A table with a header row
     Csv,
 }
 
@@ -73,25 +74,48 @@ fn check_size(stream: &mut dyn Read) -> anyhow::Result<()> {
 }
 
 impl Import {
-    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
-        let format = self.format.unwrap_or_else(|| by_extension(&self.file));
-        let mut content_type = match format {
-            Format::Vcard => "text/vcard".to_owned(),
-            Format::Csv => "text/csv".to_owned(),
-        };
-        if let Some(charset) = &self.charset {
-            content_type = format!("{content_type}; charset={charset}");
-        }
+    /// Returns the request, and the file that it reads.
+    async fn open(&self) -> anyhow::Result<(ContactsFile, TableFile)> {
         let input = Input::new(&self.file, check_size).await?;
-        let name = file_name(&self.file).unwrap_or(&input.name);
-        let mut file = ContactsFile::at(input.path(), content_type).with_name(name);
-        if let Some(map) = self.map {
+        let table = self.table.open(&self.file, input).await?;
+        let is_table = match &*extension(&self.file) {
+            "csv" | "tsv" | "tab" => true,
+            // Excel saves tables under this extension too. The zero bytes are those of UTF-16.
+            "txt" => {
+                let mut start = table.input.open()?.fill_buf()?.to_ascii_uppercase();
+                start.retain(|byte| *byte != 0);
+                !start.array_windows().any(|word| word == b"BEGIN:VCARD")
+            }
+            _ => false,
+        };
+        let is_table = self.format.map_or(is_table, |format| format == Format::Csv);
+        let mut content_type = if is_table || table.delimiter.is_some() {
+            "text/csv".to_owned()
+        } else {
+            "text/vcard".to_owned()
+        };
+        if let Some(charset) = table.charset {
+            content_type = format!("{content_type}; charset={}", charset.name());
+        }
+        let name = file_name(&self.file).unwrap_or(&table.input.name);
+        let mut file = ContactsFile::at(table.input.path(), content_type).with_name(name);
+        if let Some(delimiter) = table.delimiter {
+            file = file.with_delimiter(delimiter);
+        }
+        if let Some(map) = &self.map {
             file = file.with_map(map);
         }
-        if let Some(group) = self.group {
+        if let Some(group) = &self.group {
             file = file.with_group(group);
         }
-        let file = file.dry_run(self.dry_run).restore(self.restore);
+        Ok((file.dry_run(self.dry_run).restore(self.restore), table))
+    }
+
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let (file, table) = self.open().await?;
+        if let Some(sheet) = &table.sheet {
+            eprintln!("grapevine: reading the sheet {:?}", printable(sheet));
+        }
         let bar = progress::counting(if self.dry_run {
             "checking"
         } else {
@@ -209,9 +233,11 @@ fn summary(counts: &ImportCounts) -> String {
 
 /// `edited` is the number of unchanged cards whose contacts were edited or deleted since.
 fn print_hints(counts: &ImportCounts, edited: usize, is_dry_run: bool) {
-    if counts.file.charset_guessed && !is_dry_run {
-        let charset = printable(&counts.file.charset);
-        eprintln!("grapevine: guessed the charset {charset}; if it is wrong, use --charset");
+    let file = &counts.file;
+    let is_usual =
+        file.charset == "UTF-8" && file.delimiter.as_ref().is_none_or(|text| text == ",");
+    if !is_usual && !is_dry_run {
+        eprintln!("grapevine: read as {}", form(file));
     }
     for (position, column) in (1..).zip(&counts.file.columns) {
         if column.guessed
@@ -263,13 +289,11 @@ fn print_rejected(report: &ImportReport) {
     }
 }
 
-fn by_extension(file: &Path) -> Format {
-    let is_csv = file.extension().is_some_and(|extension| {
-        ["csv", "tsv", "tab"]
-            .iter()
-            .any(|known| extension.eq_ignore_ascii_case(known))
-    });
-    if is_csv { Format::Csv } else { Format::Vcard }
+/// Describes the charset and the delimiter.
+fn form(file: &ImportFile) -> String {
+    let delimiter = file.delimiter.iter().flat_map(|text| text.chars());
+    let delimiter = delimiter.map(|sign| format!(", with the delimiter {}", delimiter_name(sign)));
+    printable(&(file.charset.clone() + &delimiter.collect::<String>()))
 }
 
 /// The number of people that are shown with all their fields.
@@ -284,12 +308,7 @@ const CARD_COLUMNS: &[Column<CardReport>] = &[
 /// Describes how the file was read, and what its import would do.
 fn preview(report: &ImportReport) -> String {
     let file = &report.counts.file;
-    let note = if file.charset_guessed {
-        " (guessed; change it with --charset)"
-    } else {
-        ""
-    };
-    let mut parts = vec![format!("Charset: {}{note}", printable(&file.charset))];
+    let mut parts = vec![format!("Charset: {}", form(file))];
     if !file.columns.is_empty() {
         let columns: &[Column<(usize, &ImportColumn)>] = &[
             ("COLUMN", |(position, _)| format!("#{position}")),

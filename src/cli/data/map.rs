@@ -2,12 +2,17 @@
 
 mod cell;
 mod column;
+mod date;
 mod export;
 mod format;
+mod header;
 mod import;
+mod json;
 mod key;
+mod number;
 mod reader;
 mod schema_types;
+mod shape;
 mod spool;
 mod table;
 

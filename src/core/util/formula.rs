@@ -22,6 +22,13 @@ pub fn unguarded(cell: &str) -> &str {
     text.filter(|text| needs_apostrophe(text)).unwrap_or(cell)
 }
 
+/// Returns the text of a cell such as `="0123"`, which a spreadsheet does not read as a number.
+#[must_use]
+pub fn literal(cell: &str) -> Option<&str> {
+    let text = cell.strip_prefix("=\"")?.strip_suffix('"')?;
+    (!text.contains('"')).then(|| text.trim())
+}
+
 fn needs_apostrophe(text: &str) -> bool {
     // The text `'=x` gets a second apostrophe, because reading removes one.
     let text = text.trim_start_matches('\'');

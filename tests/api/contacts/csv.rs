@@ -76,7 +76,7 @@ async fn a_broken_file_is_refused_and_a_bad_row_is_rejected_alone() {
         (&json!(1), &json!(2))
     );
     let problem = report["cards"][1]["problem"].as_str().expect("a problem");
-    assert_eq!(problem, "line 3 has 3 columns, and the header has 2");
+    assert_eq!(problem, "row 3 has 3 columns, and the header has 2");
 }
 
 #[tokio::test]
@@ -91,12 +91,15 @@ async fn a_request_can_name_the_charset_and_the_columns() {
     let file = b"Nom;Tel\nAndr\xe9;1\n".to_vec();
     let report = expect(send(request.body(file)).await, 200).await;
     assert_eq!(report["cards"][0]["name"], "Andr\u{e9}");
-    let silent = post(&server, "", b"Name\nAndr\xe9\n").await;
-    let guessed = expect(silent, 200).await;
-    assert_eq!(guessed["cards"][0]["name"], "André");
-    assert_eq!(guessed["file"]["charset"], "windows-1252");
-    assert_eq!(guessed["file"]["charset_guessed"], true);
-    assert_eq!(report["file"]["charset_guessed"], false);
+    assert_eq!(report["file"]["delimiter"], ";");
+    let silent = post(&server, "", b"Name\nAda\nAndr\xe9\n").await;
+    assert_eq!(expect(silent, 422).await["needs"], "charset");
+    let tie = b"Nimi,x;y\nAda Berg,1;2\n";
+    let unclear = expect(post(&server, "", tie).await, 422).await;
+    assert_eq!(unclear["needs"], "delimiter");
+    assert_eq!(names(&server).await, ["André"]);
+    let chosen = post(&server, "?delimiter=,&map=Nimi=name", tie).await;
+    assert_eq!(expect(chosen, 200).await["cards"][0]["name"], "Ada Berg");
 }
 
 #[tokio::test]

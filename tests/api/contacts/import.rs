@@ -426,12 +426,11 @@ async fn files_that_are_not_vcards_are_refused() {
 }
 
 #[tokio::test]
-async fn a_declared_charset_is_used_and_an_undeclared_one_is_guessed() {
+async fn a_declared_charset_is_used_and_an_undeclared_one_is_refused() {
     let server = TestNode::start_api().await;
     let latin = b"BEGIN:VCARD\r\nVERSION:3.0\r\nFN:Andr\xe9\r\nEND:VCARD\r\n".to_vec();
-    let silent = import(&server, latin.clone()).await;
-    assert_eq!(silent["cards"][0]["name"], "André");
-    assert_eq!(silent["file"]["charset_guessed"], true);
+    let silent = server.request("POST", "/v1/contacts/import");
+    expect_problem(send(silent.body(latin.clone())).await, 422, Some("body")).await;
     let request = server
         .request("POST", "/v1/contacts/import")
         .header("content-type", "text/x-vcard; charset=\"ISO-8859-1\"");

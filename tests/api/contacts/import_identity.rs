@@ -225,15 +225,14 @@ async fn a_copied_row_of_an_export_with_another_person_makes_a_contact() {
 }
 
 #[tokio::test]
-async fn the_charset_of_a_saved_export_follows_from_its_hashes() {
+async fn an_export_that_was_saved_in_another_charset_changes_nothing() {
     let server = TestNode::start_api().await;
-    // In Windows-1251, these bytes are a common Russian name.
     let file = saved_export(&server, "Èâàí Ïåòðîâ").await;
     let bytes = file
         .chars()
         .map(|c| u8::try_from(c).expect("the text is Latin-1"));
     let request = server.request("POST", "/v1/contacts/import");
-    let request = request.header("content-type", "text/csv");
+    let request = request.header("content-type", "text/csv; charset=windows-1252");
     let report = expect(send(request.body(bytes.collect::<Vec<u8>>())).await, 200).await;
     assert_eq!(report["unchanged"], 1, "{report}");
 }

@@ -101,7 +101,7 @@ async fn an_import_can_report_each_card_as_soon_as_it_is_decided() {
         "created": 2, "updated": 0, "unchanged": 0, "groups": 0, "rejected": 1, "rejected_values": 0, "stray_lines": 0,
         "import_id": lines[3]["summary"]["import_id"].as_str().expect("the import has written"),
         "group": lines[3]["summary"]["group"].as_str().expect("the import has a group"),
-        "file": {"format": "vcard", "charset": "UTF-8", "charset_guessed": false, "columns": [], "fields": []},
+        "file": {"format": "vcard", "charset": "UTF-8", "columns": [], "fields": []},
     });
     assert_eq!(lines[3]["summary"], summary);
     // The token in the last line covers the writes of the import.

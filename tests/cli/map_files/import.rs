@@ -6,22 +6,26 @@ use super::{import, records, start};
 use crate::support::program::{error_message, report, run_on, run_with_input, stdout_of};
 
 #[test]
-fn a_header_with_another_delimiter_outside_of_quotes_is_refused() {
+fn an_unclear_or_wrong_delimiter_is_refused() {
     let (node, _directory) = start();
     let url = node.url();
-    let table = "id;\"Name (last, first, middle)\"\n1;Ann\n";
     for (table, flags, advice) in [
-        (table, &[][..], "--delimiter ';'"),
-        ("\n\"a\"\"\";b\n1;2\n", &[], "--delimiter ';'"),
-        ("a\"x;\"b\n1\n", &[], "--delimiter ';'"),
-        ("a\tb\n1\t2\n", &[], "--delimiter tab"),
+        ("a,b;c\n1,2;3\n", &[][..], "--delimiter ';'"),
+        ("a\tb,c\n1\t2,3\n", &[], "--delimiter tab"),
         ("a,b\n1,2\n", &["--delimiter=;"], "--delimiter ','"),
     ] {
         let output = import(&url, flags, table);
         assert_eq!(output.status.code(), Some(1));
         assert!(error_message(&output).contains(advice), "{output:?}");
     }
-    stdout_of(&import(&url, &["--delimiter=;"], table));
+    let output = import(
+        &url,
+        &[],
+        "Staff\nid;\"Name (last, first, middle)\"\n1;Ann\n",
+    );
+    for note in ["delimiter ';'", "header is row 2"] {
+        assert!(error_message(&output).contains(note), "{output:?}");
+    }
     let expected = json!({"id": 1, "Name (last, first, middle)": "Ann"});
     assert_eq!(records(&url, ""), [expected]);
 }
@@ -152,9 +156,6 @@ fn a_sheet_with_decimal_commas_returns_to_its_spreadsheet() {
     let url = node.url();
     let sheet =
         "_id;rent;day;version;any\na;1.250;31.12.2019;1.5;1.250\nb;-980,5;1.2.2020;2.25;true\n";
-    let notes = error_message(&import(&url, &["--delimiter=;", "--dry-run"], "a\n980,5\n"));
-    assert!(notes.contains("add --decimal-comma"), "{notes}");
-
     let flags = ["--delimiter=;", "--decimal-comma"];
     let expected = [
         json!({"rent": 1250, "day": "31.12.2019", "version": "1.5", "any": 1250}),

@@ -27,6 +27,7 @@ const MAX_LINE_BYTES: usize = 4 * 1_024 * 1_024;
 pub struct ContactsFile {
     content_type: String,
     map: Option<String>,
+    delimiter: Option<char>,
     name: Option<String>,
     group: Option<String>,
     is_dry_run: bool,
@@ -36,7 +37,7 @@ pub struct ContactsFile {
 
 impl ContactsFile {
     /// The file at `path`, which is streamed. `content_type` is `text/vcard` or `text/csv`, with a
-    /// charset if you know it.
+    /// charset unless it is UTF-8 or has a byte order mark.
     pub fn at(path: impl Into<PathBuf>, content_type: impl Into<String>) -> Self {
         let path = path.into();
         Self {
@@ -53,6 +54,7 @@ impl ContactsFile {
         Self {
             content_type: content_type.into(),
             map: None,
+            delimiter: None,
             name: None,
             group: None,
             is_dry_run: false,
@@ -65,6 +67,13 @@ impl ContactsFile {
     #[must_use]
     pub fn with_map(mut self, map: impl Into<String>) -> Self {
         self.map = Some(map.into());
+        self
+    }
+
+    /// Sets the character between the cells of CSV. By default, the first rows show it.
+    #[must_use]
+    pub const fn with_delimiter(mut self, delimiter: char) -> Self {
+        self.delimiter = Some(delimiter);
         self
     }
 
@@ -108,6 +117,7 @@ impl ContactsFile {
             .body(&self.content_type, self.payload)?
             .header(ACCEPT, "application/x-ndjson")?
             .optional("map", self.map.as_deref())
+            .optional("delimiter", self.delimiter.map(String::from).as_deref())
             .optional("name", self.name.as_deref())
             .optional("group", self.group.as_deref())
             .optional("dry_run", self.is_dry_run.then_some("true"))

@@ -8,17 +8,19 @@ use std::{
 use anyhow::ensure;
 use clap::Args;
 use grapevine_client::{Client, Fields, MapQuery};
+use grapevine_table::parse_delimiter;
 use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::{
     cell::{localized_text, write_row},
-    format::{BYTE_ORDER_MARK, CsvArgs, Format},
+    format::{Format, likely_delimiter},
     key::{KEY_COLUMN, to_file},
     spool::{MAX_RARE_COLUMNS, Spool},
 };
 use crate::{
     data::filter::WhereArgs,
+    table_file::has_workbook_extension,
     terminal::{Destination, Exit, ReaderGone, counted, failure::INCOMPLETE, progress},
 };
 
@@ -45,8 +47,13 @@ pub(crate) struct Export {
     /// File format [default: from the file extension, or else jsonl]
     #[arg(long)]
     format: Option<Format>,
-    #[command(flatten)]
-    csv: CsvArgs,
+    /// Character between the cells of a CSV file: ',' ';' '|' or tab [default: tab for a .tsv file,
+    /// or else ',']
+    #[arg(long, value_name = "CHARACTER", value_parser = parse_delimiter)]
+    delimiter: Option<char>,
+    /// Numbers in a CSV file have a decimal comma, as in 1250,50
+    #[arg(long)]
+    decimal_comma: bool,
     /// Begin a CSV file with a byte order mark, which tells Excel that it is UTF-8
     #[arg(long)]
     bom: bool,
@@ -61,7 +68,17 @@ impl Export {
             !self.file.to_string_lossy().ends_with('/'),
             "the argument is the file to write; for a prefix, use --prefix"
         );
-        let format = self.csv.format(self.format, &self.file)?;
+        ensure!(
+            !has_workbook_extension(&self.file),
+            "use a CSV file, which each spreadsheet can open"
+        );
+        let has_csv_flag = self.delimiter.is_some() || self.decimal_comma;
+        let format = self.format.or_else(|| Format::of_extension(&self.file));
+        let format = format.or(has_csv_flag.then_some(Format::Csv));
+        ensure!(
+            !has_csv_flag || format == Some(Format::Csv),
+            "--delimiter and --decimal-comma are only for CSV"
+        );
         ensure!(
             !self.bom || format == Some(Format::Csv),
             "--bom is only for CSV"
@@ -143,10 +160,11 @@ impl Export {
         let names = spool.columns()?;
         let others = names.iter().filter(|name| **name != self.key);
         let columns: Vec<_> = [&self.key].into_iter().chain(others).collect();
-        let delimiter = self.csv.delimiter(&self.file);
-        let to_text = |value: &Value| localized_text(value, self.csv.decimal_sign());
+        let delimiter = self.delimiter.or_else(|| likely_delimiter(&self.file));
+        let delimiter = delimiter.unwrap_or(',');
+        let to_text = |value: &Value| localized_text(value, self.decimal_comma);
         if self.bom {
-            out.write_all(BYTE_ORDER_MARK)?;
+            out.write_all("\u{feff}".as_bytes())?;
         }
         write_row(out, delimiter, columns.iter())?;
         let mut left_out = 0;

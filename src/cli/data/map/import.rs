@@ -14,27 +14,34 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 use super::{
     cell::CellType,
     column::parse_type_flag,
-    format::{CsvArgs, Format},
+    date::DayOrder,
+    format::{Format, likely_delimiter},
     key::KeyAssigner,
+    number::DecimalSign,
     reader::{Parser, RecordReader},
     schema_types::Schema,
 };
-use crate::terminal::{Output, counted, input::Input, printable, progress};
+use crate::{
+    table_file::TableArgs,
+    terminal::{Output, counted, input::Input, printable, progress},
+};
 
 /// A batch ends when its rows have this size in the file.
 const BATCH_BYTES: usize = 512 * 1_024;
 
-/// Store each record of a CSV or JSON file as a map
+/// Store each record of a CSV, JSON or Excel file as a map
 ///
 /// A record replaces the map with its key. A row without a key gets a hash of its content, so a
 /// changed row becomes a second record. The output names each refused row. The other rows are
 /// stored, and the exit code is then 1.
 ///
-/// In CSV, an empty cell is a missing field. The type of a column comes from --type, or else from
-/// the schema. Without both, a column has numbers, booleans or JSON if all its cells are such
-/// values, and otherwise text. A number never loses digits, so a postcode 01067 stays a text.
+/// In a table, an empty cell is a missing field. The type of a column comes from --type, or else
+/// from the schema. Without both, a column has numbers, dates, booleans or JSON if all its cells
+/// are such values, and otherwise text. A number never loses digits, so a postcode 01067 stays a
+/// text.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine map import shops.csv --prefix shops/ --key id")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Import {
     /// File to read; `-` is standard input
     file: PathBuf,
@@ -44,14 +51,26 @@ pub(crate) struct Import {
     /// Column or field with the rest of the key [default: `_id`, or else a hash of the record]
     #[arg(long, value_name = "COLUMN")]
     key: Option<String>,
-    /// File format [default: from the file extension, or else from the content]
+    /// File format [default: from the content]
     #[arg(long)]
     format: Option<Format>,
     #[command(flatten)]
-    csv: CsvArgs,
-    /// Type of a CSV column: text, number, boolean or json, as in zip=text; may be repeated
+    table: TableArgs,
+    /// Numbers in a table have a decimal comma, so 1.250 is 1250
+    #[arg(long, conflicts_with = "decimal_point")]
+    decimal_comma: bool,
+    /// Numbers in a table have a decimal point, so 1,250 is 1250
+    #[arg(long)]
+    decimal_point: bool,
+    /// Order of day and month in a date such as 03/04/2020 [default: what other dates prove]
+    #[arg(long, value_name = "ORDER")]
+    date_order: Option<DayOrder>,
+    /// Type of a column: text, number, date, boolean or json, as in zip=text; may be repeated
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = parse_type_flag)]
     types: Vec<(String, CellType)>,
+    /// Accept a cell in quotes whose lines look like rows of the table
+    #[arg(long)]
+    multiline: bool,
     /// Store nothing; show the types, and count the records that would be replaced
     #[arg(long)]
     dry_run: bool,
@@ -126,16 +145,19 @@ impl Import {
 
     /// Checks the file, and tells the user how it is read.
     async fn open(&self, client: &Client) -> anyhow::Result<(RecordReader, Parser)> {
-        let format = self.csv.format(self.format, &self.file)?;
         let input = Input::new(&self.file, |stream| {
             io::copy(stream, &mut io::sink())?;
             Ok(())
         });
+        let comma = self.decimal_comma.then_some(DecimalSign::Comma);
         let reader = RecordReader {
-            input: input.await?,
-            format,
-            delimiter: self.csv.delimiter(&self.file),
-            decimal_sign: self.csv.decimal_sign(),
+            file: self.table.open(&self.file, input.await?).await?,
+            format: self.format,
+            extension: Format::of_extension(&self.file),
+            likely_delimiter: likely_delimiter(&self.file),
+            decimal_sign: comma.or(self.decimal_point.then_some(DecimalSign::Point)),
+            day_order: self.date_order,
+            is_multiline: self.multiline,
             prefix: self.prefix.clone(),
             key: self.key.clone(),
             types: self.types.clone(),
@@ -143,7 +165,7 @@ impl Import {
         };
         let (result, reader) = spawn_blocking(move || (reader.survey(), reader)).await?;
         let (parser, survey) =
-            result.with_context(|| format!("cannot read {}", reader.input.name))?;
+            result.with_context(|| format!("cannot read {}", reader.file.input.name))?;
         for line in survey.into_lines() {
             eprintln!("grapevine: {}", printable(&line));
         }
@@ -194,7 +216,7 @@ fn read_batches(
     if !batch.is_empty() {
         sender.blocking_send(batch)?;
     }
-    result.with_context(|| format!("cannot read {}", reader.input.name))
+    result.with_context(|| format!("cannot read {}", reader.file.input.name))
 }
 
 /// Stores the records of a batch. Returns the refused rows, with their reasons.

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::cell::cell_text;
 
 /// The default column of the key, as in a local copy. It is no field of the record.
-pub(super) const KEY_COLUMN: &str = "_id";
+pub(super) const KEY_COLUMN: &str = grapevine_table::EXPORT_KEY;
 /// An export adds this text before some names, and an import removes it once.
 const FIELD_MARK: &str = "$field:";
 

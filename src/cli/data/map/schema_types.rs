@@ -32,6 +32,13 @@ impl Schema {
         Ok(Some(schemas.collect()))
     }
 
+    /// Returns the names of the fields that the schema describes.
+    pub(super) fn field_names(&self) -> impl Iterator<Item = &str> {
+        let parts = self.parts(&self.root, 0).into_iter();
+        let properties = parts.filter_map(|part| part["properties"].as_object());
+        properties.flat_map(|fields| fields.keys().map(String::as_str))
+    }
+
     /// Returns `None` unless the schema allows exactly one type for the field, apart from null.
     pub(super) fn field_type(&self, name: &str) -> Option<CellType> {
         let parts = self.parts(&self.root, 0);
@@ -40,7 +47,11 @@ impl Schema {
     }
 
     fn value_type(&self, schema: &Value, depth: usize) -> Option<CellType> {
-        self.parts(schema, depth).into_iter().find_map(|part| {
+        let parts = self.parts(schema, depth);
+        if parts.iter().any(|part| part["format"] == "date") {
+            return Some(CellType::Date);
+        }
+        parts.into_iter().find_map(|part| {
             let names = items(&part["type"]).iter().filter(|name| *name != "null");
             let values = items(&part["enum"]).iter().chain([&part["const"]]);
             let choices = items(&part["anyOf"]).iter().chain(items(&part["oneOf"]));

@@ -107,8 +107,9 @@ pub struct ImportFile {
     pub format: ImportFileFormat,
     /// The charset, such as `UTF-8` or `windows-1252`.
     pub charset: String,
-    /// True if the node had to guess the charset. Then check the letters of some names.
-    pub charset_guessed: bool,
+    /// The character between the cells of a CSV file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delimiter: Option<String>,
     /// The columns of a CSV file, in order.
     pub columns: Vec<ImportColumn>,
     /// The fields that `map` can give to a column.

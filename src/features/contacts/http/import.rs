@@ -11,7 +11,10 @@ use axum::{
     response::IntoResponse as _,
 };
 use grapevine_api::{CardReport, CardStatus, ImportLine, ImportReport};
-use grapevine_contacts_model::UnreadableFile;
+use grapevine_contacts_model::{
+    UnreadableFile,
+    csv::{ColumnMap, CsvOptions, InvalidCsv},
+};
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
     problem::{Problem, ProblemKind},
@@ -25,6 +28,7 @@ use grapevine_http::{
     spool,
 };
 use grapevine_service::Caller;
+use grapevine_table::{parse_charset, parse_delimiter};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -49,6 +53,9 @@ pub(crate) struct ImportQuery {
     /// `Nom=name;Tel=phone:home`. `#3=ignore` skips the third column.
     #[param(max_length = 4096)]
     map: Option<String>,
+    /// For CSV: the character between the cells, or `tab`. By default, the first rows show it.
+    #[param(pattern = "^([,;|]|tab)$")]
+    delimiter: Option<String>,
     /// Report the result, but write nothing.
     #[param(value_type = Option<bool>, example = true)]
     dry_run: Option<String>,
@@ -95,7 +102,7 @@ pub(crate) async fn import(
     mut request: ApiRequest<ImportQuery>,
 ) -> ApiResult {
     let query = &request.query;
-    let format = format_of(request.headers(), query.map.as_deref())?;
+    let format = format_of(request.headers(), query)?;
     let options = ImportOptions {
         is_dry_run: flag("dry_run", query.dry_run.as_deref())?,
         restores: flag("restore", query.restore.as_deref())?,
@@ -212,9 +219,15 @@ fn lines_of(values: impl IntoIterator<Item = ImportLine>) -> Bytes {
     lines.into()
 }
 
-/// Returns the format of the body. `map` is the parameter of that name.
-fn format_of(headers: &HeaderMap, map: Option<&str>) -> Result<ImportFormat, Problem> {
-    let charset = charset(headers);
+/// Returns the format of the body.
+fn format_of(headers: &HeaderMap, query: &ImportQuery) -> Result<ImportFormat, Problem> {
+    let map = query.map.as_deref();
+    let charset = charset(headers)
+        .map(parse_charset)
+        .transpose()
+        .map_err(|error| {
+            Problem::new(ProblemKind::UnsupportedMediaType, error.to_string()).about("Content-Type")
+        })?;
     let is_csv = match body::media_type(headers)?.as_deref() {
         Some("text/csv" | "application/csv" | "text/comma-separated-values") => true,
         Some("application/octet-stream") => map.is_some(),
@@ -228,13 +241,19 @@ fn format_of(headers: &HeaderMap, map: Option<&str>) -> Result<ImportFormat, Pro
         }
     };
     if is_csv {
-        return Ok(ImportFormat::csv(charset, map.unwrap_or_default())?);
+        let delimiter = query.delimiter.as_deref().map(parse_delimiter).transpose();
+        let map = ColumnMap::read(map.unwrap_or_default());
+        return Ok(ImportFormat::Csv(CsvOptions {
+            charset,
+            delimiter: delimiter.map_err(|usage| Problem::malformed("delimiter", usage))?,
+            map: map.map_err(|error| Problem::malformed("map", error.to_string()))?,
+        }));
     }
-    if map.is_some() {
-        let detail = "map is only for CSV; send `Content-Type: text/csv`";
-        return Err(Problem::malformed("map", detail));
+    let delimiter = query.delimiter.as_ref().map(|_| "delimiter");
+    if let Some(name) = map.map(|_| "map").or(delimiter) {
+        let detail = format!("{name} is only for CSV; send `Content-Type: text/csv`");
+        return Err(Problem::malformed(name, detail));
     }
-    let charset = charset.map(str::to_owned);
     Ok(ImportFormat::Cards { charset })
 }
 
@@ -250,13 +269,16 @@ impl From<ImportError> for Problem {
         let detail = error.to_string();
         match error {
             ImportError::File(UnreadableFile::Charset(_)) => {
-                Self::new(ProblemKind::UnsupportedMediaType, detail).about("Content-Type")
+                Self::invalid("body", detail).with("needs", json!("charset"))
+            }
+            ImportError::Csv(InvalidCsv::Delimiter(_)) => {
+                Self::invalid("body", detail).with("needs", json!("delimiter"))
             }
             ImportError::File(UnreadableFile::TooManyCards(_)) => {
                 Self::too_large(detail).about("body")
             }
             ImportError::File(UnreadableFile::NoCard) => Self::invalid("body", detail),
-            ImportError::Csv(_) => Self::invalid("body", detail)
+            ImportError::Csv(InvalidCsv::Header(_)) => Self::invalid("body", detail)
                 .with("line", json!(1))
                 .with("column", json!(1)),
             ImportError::Service(error) => error.into(),

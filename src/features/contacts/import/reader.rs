@@ -9,10 +9,10 @@ use encoding_rs::Encoding;
 use grapevine_api::ImportCounts;
 use grapevine_contacts_model::{
     Card, CardReader, RejectedCard, UnreadableFile,
-    csv::{ColumnMap, InvalidCsv, RowReader},
-    read_charset,
+    csv::{CsvOptions, InvalidCsv, RowReader},
 };
 use grapevine_service::ServiceError;
+use grapevine_table::WrongCharset;
 use tokio::sync::mpsc;
 
 /// The number of cards in a batch: enough to share a commit, and few enough to let other writes
@@ -27,15 +27,10 @@ pub enum ImportFormat {
     /// vCards.
     Cards {
         /// The declared charset, if there is one.
-        charset: Option<String>,
+        charset: Option<&'static Encoding>,
     },
     /// CSV with a header.
-    Csv {
-        /// The declared charset, if there is one.
-        charset: Option<&'static Encoding>,
-        /// The fields of columns whose headers are not known.
-        map: ColumnMap,
-    },
+    Csv(CsvOptions),
 }
 
 /// Why an import ended. The cards before the error are imported.
@@ -54,20 +49,14 @@ pub enum ImportError {
 
 impl From<io::Error> for ImportError {
     fn from(error: io::Error) -> Self {
-        ServiceError::internal(error).into()
+        match error.downcast::<WrongCharset>() {
+            Ok(error) => UnreadableFile::Charset(error.to_string()).into(),
+            Err(error) => ServiceError::internal(error).into(),
+        }
     }
 }
 
 impl ImportFormat {
-    /// CSV in the charset `charset`. `map` has the fields of columns, such as
-    /// `Nom=name;Tel=phone:home`.
-    pub fn csv(charset: Option<&str>, map: &str) -> Result<Self, ImportError> {
-        let map = ColumnMap::read(map)
-            .map_err(|error| ServiceError::malformed("map", error.to_string()))?;
-        let charset = charset.map(read_charset).transpose()?;
-        Ok(Self::Csv { charset, map })
-    }
-
     /// Opens the file, and begins its report. A dry run accepts CSV without names, so that a person
     /// can choose the fields.
     pub(super) fn open(
@@ -78,13 +67,12 @@ impl ImportFormat {
         let mut counts = ImportCounts::default();
         let reader = match self {
             Self::Cards { charset } => {
-                let charset = charset.as_deref().map(read_charset).transpose()?;
                 let cards = CardReader::open(|| from_start(file), charset)?;
                 counts.file = cards.file();
                 Reader::Cards(Box::new(cards))
             }
-            Self::Csv { charset, map } => {
-                let rows = RowReader::open(|| from_start(file), charset, &map)??;
+            Self::Csv(options) => {
+                let rows = RowReader::open(|| from_start(file), &options)??;
                 if !is_dry_run {
                     rows.check_columns()?;
                 }

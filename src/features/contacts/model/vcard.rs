@@ -7,6 +7,7 @@
 
 pub(crate) mod address_label;
 mod backslashes;
+pub(crate) mod charset;
 pub(crate) mod convert;
 pub mod edit;
 pub(crate) mod export;
@@ -15,6 +16,7 @@ mod export_laws;
 pub(crate) mod fields;
 pub(crate) mod groups;
 pub(crate) mod head;
+pub(crate) mod line_reader;
 pub(crate) mod lines;
 pub(crate) mod media_types;
 mod origin;
@@ -30,15 +32,16 @@ use std::io::{self, BufRead};
 
 use encoding_rs::Encoding;
 use grapevine_api::ImportFile;
+use grapevine_table::parse_charset;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    decode::FileCharset,
     identity::{CardIdentity, CardText},
     vcard::{
+        charset::FileCharset,
         fields::{fallback_name, labels},
         groups::ImportedContactGroups,
-        lines::{Line, RawCard, RawCards, UnreadableFile, detect_charset, read_charset},
+        lines::{Line, RawCard, RawCards, UnreadableFile},
         parser::CardParser,
         property::Property,
         version::CardVersion,
@@ -97,8 +100,10 @@ impl CardFile {
         charset: Option<&str>,
         max_cards: usize,
     ) -> Result<Self, UnreadableFile> {
-        let charset = charset.map(read_charset).transpose()?;
-        let mut reader = CardReader::open(|| Ok(bytes), charset).expect("memory can be read");
+        let charset = charset.map(parse_charset).transpose();
+        let charset = charset.map_err(|error| UnreadableFile::Charset(error.to_string()))?;
+        let reader = CardReader::open(|| Ok(bytes), charset);
+        let mut reader = reader.map_err(|error| UnreadableFile::Charset(error.to_string()))?;
         let mut cards = Vec::new();
         while let Ok(Some(card)) = reader.next_card() {
             if cards.len() == max_cards {
@@ -123,13 +128,15 @@ pub struct CardReader<'a> {
 }
 
 impl<'a> CardReader<'a> {
-    /// Finds the charset and the groups. `open` opens the file from its beginning each time.
+    /// Checks the charset, and finds the groups. `open` opens the file from its beginning each time.
     pub fn open<R: BufRead + Send + 'a>(
         mut open: impl FnMut() -> io::Result<R>,
         declared: Option<&'static Encoding>,
     ) -> io::Result<Self> {
-        let charset = detect_charset(open()?, declared)?;
-        let groups = ImportedContactGroups::read(&mut open, &charset)?;
+        let charset = FileCharset::new(open()?.fill_buf()?, declared)?;
+        let mut open = || charset.open(open()?);
+        charset.check(open()?)?;
+        let groups = ImportedContactGroups::read(&mut open, charset)?;
         let cards = RawCards::new(open()?, charset);
         Ok(Self { cards, groups })
     }
@@ -138,8 +145,7 @@ impl<'a> CardReader<'a> {
     #[must_use]
     pub fn file(&self) -> ImportFile {
         ImportFile {
-            charset: self.cards.charset.name().to_owned(),
-            charset_guessed: self.cards.charset.is_guessed,
+            charset: self.cards.charset.file.name().to_owned(),
             ..ImportFile::default()
         }
     }
@@ -236,7 +242,7 @@ fn text(lines: &[Line]) -> CardText {
 
 /// Returns the text of the first card of `file`, which must be UTF-8.
 pub(super) fn text_of(file: &str) -> Option<CardText> {
-    let mut cards = RawCards::new(file.as_bytes(), FileCharset::default());
+    let mut cards = RawCards::new(file.as_bytes(), FileCharset::UTF_8);
     Some(text(&cards.next().ok()??.lines))
 }
 

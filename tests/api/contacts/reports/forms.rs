@@ -3,7 +3,10 @@
 use serde_json::json;
 
 use super::{card, counts, file, import, import_as, list, names};
-use crate::support::nodes::TestNode;
+use crate::support::{
+    nodes::TestNode,
+    responses::{expect, send},
+};
 
 async fn export(server: &TestNode, format: &str) -> String {
     let response = server
@@ -84,21 +87,26 @@ async fn the_asterisk_of_google_is_no_label() {
 }
 
 #[tokio::test]
-async fn utf16_without_a_byte_order_mark_is_read() {
+async fn utf16_without_a_byte_order_mark_is_read_if_its_charset_is_named() {
     let server = TestNode::start_api().await;
     let big_endian = file("utf16-without-mark.vcf");
     let little_endian =
         |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
     let group = card(&["UID:z", "FN:Zo\u{eb}"]) + &card(&["FN:Choir", "KIND:group", "MEMBER:z"]);
-    for (content_type, bytes) in [
-        ("text/vcard", big_endian.clone()),
-        ("text/vcard; charset=UTF-16", big_endian),
-        ("text/vcard", little_endian(&group)),
+    for (content_type, charset, bytes) in [
+        ("text/vcard", "utf-16be", big_endian),
+        ("text/vcard", "utf-16le", little_endian(&group)),
         (
             "text/csv",
+            "utf-16le",
             little_endian("Name,Phone\r\n\u{c5}sa,5550101\r\n"),
         ),
     ] {
+        let request = server.request("POST", "/v1/contacts/import");
+        let request = request.header("content-type", content_type);
+        let problem = expect(send(request.body(bytes.clone())).await, 422).await;
+        assert!(problem.to_string().contains(charset), "{problem}");
+        let content_type = &format!("{content_type}; charset={charset}");
         assert_eq!(import_as(&server, content_type, bytes).await["rejected"], 0);
     }
     let people = list(&server, "").await;

@@ -60,7 +60,7 @@ async fn an_import_with_a_corrected_map_or_charset_replaces_the_wrong_values() {
     for (file, wrong, right, name) in [
         (
             latin.to_vec(),
-            "text/vcard; charset=UTF-8",
+            "text/vcard; charset=windows-1251",
             "text/vcard; charset=ISO-8859-1",
             "Jürgen Müller",
         ),

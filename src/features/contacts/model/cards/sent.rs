@@ -11,7 +11,6 @@ use super::tag::{CardTag, facts};
 use crate::{
     Region,
     contact::read_draft,
-    decode::FileCharset,
     editing::edits::draft_attributes,
     fields::{
         attributes::{Attributes, CARD_UID},
@@ -23,6 +22,7 @@ use crate::{
     identity::{person::may_be_same_person, uid::id_of_uid},
     vcard::{
         Card,
+        charset::{FileCharset, from_utf16},
         groups::{ImportedContactGroups, named},
         lines::{Line, RawCard, RawCards},
         property::Property,
@@ -184,7 +184,9 @@ impl SentCard {
 /// Returns the only card in `bytes`.
 pub(super) fn only_card(bytes: &[u8]) -> Result<RawCard, InvalidField> {
     let invalid = |detail: &str| InvalidField::new("card", detail);
-    let mut cards = RawCards::new(bytes, FileCharset::default());
+    let converted = from_utf16(bytes);
+    let bytes = converted.as_ref().map_or(bytes, String::as_bytes);
+    let mut cards = RawCards::new(bytes, FileCharset::UTF_8);
     let card = cards.next().ok().flatten();
     let card = card.ok_or_else(|| invalid("there is no card: it needs a line BEGIN:VCARD"))?;
     if let Some(problem) = &card.problem {

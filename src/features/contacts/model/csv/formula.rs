@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use grapevine_util::formula;
-pub(crate) use grapevine_util::formula::unguarded;
+pub(crate) use grapevine_util::formula::{literal, unguarded};
 
 use crate::identity::uid::parse_uuid;
 
@@ -23,12 +23,6 @@ pub(crate) fn guarded(text: &str) -> Cow<'_, str> {
     } else {
         formula::guarded(text)
     }
-}
-
-/// Returns the text of a cell such as `="0123"`.
-pub(crate) fn literal(cell: &str) -> Option<&str> {
-    let text = cell.strip_prefix("=\"")?.strip_suffix('"')?;
-    (!text.contains('"')).then(|| text.trim())
 }
 
 /// Returns true if a spreadsheet may read `text` as a number, a date or a sum, and change it.

@@ -1,15 +1,15 @@
 //! Finds the header of a CSV file, and the headers of the files that were appended to it.
 
-use encoding_rs::Encoding;
+use grapevine_table::{DELIMITERS, LINE_BREAKS, after_line_break, declared_delimiter};
 
 use super::{
     export::read_exported_facts,
     names::{field_named, is_name_column},
-    record::{DELIMITERS, LINE_BREAKS, MAX_CSV_COLUMNS, Record},
+    record::{MAX_CSV_COLUMNS, Record},
     values::{is_name, is_phone_or_email},
     vocabulary::{Language, letters},
 };
-use crate::decode::{BOM, excerpt};
+use crate::{excerpt::excerpt, vcard::line_reader::BOM};
 
 /// The header must be among this many rows.
 const MAX_ROWS_SEARCHED: usize = 32;
@@ -18,9 +18,6 @@ const MAX_JOINED_LINE_BYTES: usize = 256;
 
 /// A row above the header with more words is a title, and not a name.
 const MAX_WORDS_OF_LONE_NAME: usize = 3;
-/// The legacy charsets of the languages whose headers are known.
-const CHARSETS: &str = "windows-1252 windows-1250 windows-1254 windows-1258 windows-1251 koi8-r \
-    ibm866 gbk big5 shift_jis euc-jp euc-kr macintosh";
 
 /// The first rows of a file.
 pub(super) struct FileStart {
@@ -33,47 +30,46 @@ pub(super) struct FileStart {
     pub(super) sample: Vec<Record>,
     /// A problem for each row that is not imported, but may be a person.
     pub(super) rejected: Vec<String>,
-    /// The end of the titles and the header in the text.
-    pub(super) bytes: usize,
+    /// The length of each row before the first person.
+    pub(super) row_bytes: Vec<usize>,
 }
 
 impl FileStart {
     /// Returns `None` if `text` has no cells.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    pub(super) fn read(text: &str, delimiter: char) -> Option<Self> {
         let mut rows = Vec::new();
         let mut offsets = Vec::new();
-        let mut delimiter = None;
+        let mut all = Vec::new();
         let mut rest = text;
         while !rest.is_empty() && rows.len() < MAX_ROWS_SEARCHED {
             let offset = text.len() - rest.len();
             let row = first_row(rest, delimiter);
-            let declared = declared_delimiter(&rest[..row.bytes]);
-            rest = rest[row.bytes..].trim_start_matches(LINE_BREAKS);
-            delimiter = declared.or(delimiter);
-            if declared.is_none() && row.filled_cells() > 0 {
+            rest = after_line_break(&rest[row.bytes..]);
+            all.push((offset, row.bytes));
+            if row.filled_cells() > 0 {
                 rows.push(row);
                 offsets.push(offset);
             }
         }
         let index = header_index(&rows)?;
         let mut header = rows[index].clone();
-        let parse = |offset: &usize| first_row(&text[*offset..], Some(header.delimiter));
-        let mut sample: Vec<Record> = offsets[index + 1..].iter().map(parse).collect();
+        let mut sample = rows[index + 1..].to_vec();
         if is_first_person(&header, &sample) {
             sample.insert(0, header.clone());
             let width = rows.iter().map(|row| row.cells.len()).max()?;
             header.cells = vec![String::new(); width.min(MAX_CSV_COLUMNS)];
             header.bytes = 0;
         }
-        // Only a single cell is surely a title: in the first row, or if it is not a name.
+        // A title has few cells. A single one below the first row may still be a name.
         let is_title = |index: usize| {
-            let row = Record::parse(&text[offsets[index]..], header.delimiter);
+            let row = &rows[index];
             let cell = row.cells.concat();
             let is_long = cell.split_whitespace().count() > MAX_WORDS_OF_LONE_NAME;
-            row.filled_cells() == 1
-                && !has_person(&rows[index])
-                && !has_number(&rows[index])
-                && (index == 0 || (rows[index].filled_cells() == 1 && (is_long || !is_name(&cell))))
+            let is_short = match row.filled_cells() {
+                1 => index == 0 || is_long || !is_name(&cell),
+                cells => cells * 2 <= header.filled_cells(),
+            };
+            is_short && !has_person(row) && !has_number(row)
         };
         let rejected = (0..index)
             .filter(|index| !is_title(*index))
@@ -90,7 +86,11 @@ impl FileStart {
             header_text: text[offsets[index]..bytes]
                 .trim_start_matches(BOM)
                 .to_owned(),
-            bytes,
+            row_bytes: all
+                .into_iter()
+                .filter(|row| row.0 < bytes)
+                .map(|row| row.1)
+                .collect(),
         })
     }
 }
@@ -114,46 +114,9 @@ fn is_first_person(row: &Record, below: &[Record]) -> bool {
     has_person(row) || (lacks_number && !is_known()) || (has_number(row) && known_names(row) == 0)
 }
 
-/// Returns a charset in which the first `lines` have more known column names than in `guess`. A
-/// short list has too few letters for a good guess.
-pub(super) fn better_charset(lines: &[Vec<u8>], guess: &str) -> Option<&'static Encoding> {
-    let score = |charset: &'static Encoding| {
-        let rows = lines
-            .iter()
-            .map(|line| Record::sniff(&charset.decode(line).0));
-        let headers = rows
-            .take_while(|row| !has_person(row))
-            .map(|row| known_names(&row));
-        headers.filter(|count| *count > 1).max()
-    };
-    let labels = CHARSETS.split(' ').rev().chain([guess]);
-    let charsets = labels.filter_map(|label| Encoding::for_label(label.as_bytes()));
-    // The last one wins a tie.
-    charsets
-        .max_by_key(|charset| score(charset))
-        .filter(|charset| charset.name() != guess)
-}
-
-/// Reads a row of a file whose delimiter is not known yet. In `Name, first name;Phone`, the comma
-/// is text.
-fn sniff_first(text: &str) -> Record {
-    let row = Record::sniff(text);
-    let is_prose = text[..row.bytes]
-        .split(',')
-        .skip(1)
-        .all(|cell| cell.starts_with(' '));
-    if row.delimiter != ',' || !is_prose || has_person(&row) {
-        return row;
-    }
-    let mut others = [';', '\t']
-        .into_iter()
-        .map(|delimiter| Record::parse(text, delimiter));
-    others.find(|other| other.cells.len() > 1).unwrap_or(row)
-}
-
 /// Reads a row that may be the header. A stray quote in it does not take in the people below.
-fn first_row(text: &str, delimiter: Option<char>) -> Record {
-    let parse = |text| delimiter.map_or_else(|| sniff_first(text), |sep| Record::parse(text, sep));
+fn first_row(text: &str, delimiter: char) -> Record {
+    let parse = |text| Record::parse(text, delimiter);
     let row = parse(text);
     let mut lines = text[..row.bytes].split(LINE_BREAKS).map(parse);
     let first_line = lines.next();
@@ -200,14 +163,6 @@ fn header_index(rows: &[Record]) -> Option<usize> {
         rows.iter()
             .position(|row| is_wide(row) || is_known(row) || has_person(row))
     })
-}
-
-/// Returns the delimiter from Excel's optional first line (`sep=;`).
-pub(super) fn declared_delimiter(line: &str) -> Option<char> {
-    let line = line.trim_start_matches(BOM).trim_matches('"');
-    let (delimiter, name) = line.as_bytes().split_last()?;
-    let is_delimiter = delimiter.is_ascii_punctuation() || *delimiter == b'\t';
-    (is_delimiter && name.eq_ignore_ascii_case(b"sep=")).then(|| char::from(*delimiter))
 }
 
 pub(super) fn has_person(row: &Record) -> bool {
@@ -280,7 +235,8 @@ pub(super) fn unknown_header(row: &Record) -> Option<String> {
 pub(super) fn appended_header(line: &str, first_header: &str, is_too_wide: bool) -> Option<usize> {
     let begins_header = |offset: &usize| {
         let rest = &line[*offset..];
-        declared_delimiter(rest).is_some() || is_header(&Record::sniff(rest))
+        declared_delimiter(rest.trim_start_matches(BOM)).is_some()
+            || is_header(&Record::sniff(rest))
     };
     // A byte order mark may also have been pasted into a cell.
     let begins_file = |offset: &usize| {

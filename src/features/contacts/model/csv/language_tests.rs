@@ -1,9 +1,9 @@
 //! Tests with the lists of offices that do not write English. The people are invented.
 
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, WINDOWS_1258};
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::tests::read;
+use super::{CsvOptions, RowReader, tests::read};
 
 /// Describes each row by its name, birthday, organization, title and lists; `!` is a problem.
 fn people(file: impl AsRef<[u8]>, map: &str) -> String {
@@ -216,7 +216,22 @@ Ute;030 1234567;030 7654321;01234567
 }
 
 #[test]
-fn the_header_shows_the_charset_of_a_short_list() {
+fn a_list_in_an_old_charset_is_read_only_if_that_is_named() {
+    let people = |file: &[u8], charset| {
+        let refusal = read(file, "").expect_err("it is not UTF-8").to_string();
+        assert!(refusal.contains("--charset"), "{refusal}");
+        let options = CsvOptions {
+            charset: Some(charset),
+            ..CsvOptions::default()
+        };
+        let rows = RowReader::open(|| Ok(file), &options).expect("the bytes fit");
+        let row = rows
+            .expect("there is a header")
+            .next_card()
+            .expect("the bytes fit");
+        let draft = row.expect("there is a row").expect("it is valid").draft;
+        format!("{}, {}", draft.name, draft.phones[0].content)
+    };
     for (charset, header, name) in [
         ("windows-1250", "Imię;Tel", "Michał"),
         ("windows-1254", "Adı;Telefon", "Ayşe"),
@@ -228,10 +243,13 @@ fn the_header_shows_the_charset_of_a_short_list() {
     ] {
         let charset = Encoding::for_label(charset.as_bytes()).expect("the charset is known");
         let file = format!("{header}\n{name};1\n");
-        assert_eq!(people(charset.encode(&file).0, ""), format!("{name}, 1"));
+        assert_eq!(
+            people(&charset.encode(&file).0, charset),
+            format!("{name}, 1")
+        );
     }
     assert_eq!(
-        people(b"Ho\xf2 t\xean;S\xd0T\nNguy\xea\xden;1", ""),
+        people(b"Ho\xf2 t\xean;S\xd0T\nNguy\xea\xden;1", WINDOWS_1258),
         "Nguyễn, 1"
     );
 }

@@ -3,11 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use encoding_rs::{
-    Encoding, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252, WINDOWS_1253, WINDOWS_1254, WINDOWS_1255,
-    WINDOWS_1256, WINDOWS_1257, WINDOWS_1258,
-};
-
 use super::{
     columns::Column,
     export::{columns_of, read_exported_facts},
@@ -117,40 +112,6 @@ fn name_with_changed_parts(draft: &ContactDraft, exported: &Facts) -> Option<Str
         }
     }
     check_scalar(NAME, &name).is_ok().then_some(name)
-}
-
-/// Returns the code page in which most cells of `lines` have their exported values; `None` if the
-/// file is not our export. Names from many countries mislead a detector, but not these hashes.
-pub(super) fn proven_charset(lines: &[Vec<u8>]) -> Option<&'static Encoding> {
-    let known_cells = |line: &str| {
-        let cells = line.split([',', ';', '\t', '"']).map(str::trim);
-        let facts = cells.clone().find_map(read_exported_facts)?;
-        Some(
-            cells
-                .filter(|cell| !cell.is_ascii() && facts.has_text(cell))
-                .count(),
-        )
-    };
-    // The last one wins a tie.
-    let charsets = [
-        WINDOWS_1258,
-        WINDOWS_1257,
-        WINDOWS_1256,
-        WINDOWS_1255,
-        WINDOWS_1254,
-        WINDOWS_1253,
-        WINDOWS_1251,
-        WINDOWS_1250,
-        WINDOWS_1252,
-    ];
-    let scores = charsets.map(|charset| {
-        let counts = lines
-            .iter()
-            .filter_map(|line| known_cells(&charset.decode(line).0));
-        (counts.sum::<usize>(), charset)
-    });
-    let (score, charset) = scores.into_iter().max_by_key(|(score, _)| *score)?;
-    (score > 0).then_some(charset)
 }
 
 fn fields_of(column: &Column) -> Vec<FieldId> {

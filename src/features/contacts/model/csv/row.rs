@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use grapevine_table::LINE_BREAKS;
+
 use super::{
     columns::Column,
     days,
-    record::LINE_BREAKS,
     values::{MIN_PHONE_DIGITS, is_house_number},
     vocabulary::letters,
 };
@@ -227,7 +228,7 @@ impl Row {
         }
     }
 
-    pub(crate) fn finish(mut self, line: u64, cells: CardText) -> Result<Card, RejectedCard> {
+    pub(crate) fn finish(mut self, number: u64, cells: CardText) -> Result<Card, RejectedCard> {
         self.put_elements();
         self.put_addresses();
         if let [year, Some(month), Some(day)] = &self.birthday
@@ -246,7 +247,7 @@ impl Row {
         if self.draft.name.is_empty() {
             let Some(name) = self.fallback_name() else {
                 let problem = format!(
-                    "line {line} needs a name, an organization, an e-mail address or a phone number"
+                    "row {number} needs a name, an organization, an e-mail address or a phone number"
                 );
                 return Err(RejectedCard::new(problem, self.rejected));
             };

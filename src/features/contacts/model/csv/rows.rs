@@ -1,24 +1,23 @@
 //! Reads a CSV file as cards.
 
-use std::{borrow::Cow, io};
+use std::io;
 
 use encoding_rs::{Encoding, WINDOWS_1258};
 use grapevine_api::{ImportColumn, ImportFile, ImportFileFormat};
+use grapevine_table::{Buffer, Decoded};
 
 use super::{
     columns::{Column, ColumnMap, MENU_FIELDS},
     days::DayOrder,
     formula::{literal, unguarded},
-    header::better_charset,
-    line_buffer::{LineBuffer, MAX_CSV_ROW_BYTES},
     record::MAX_CSV_COLUMNS,
     returned,
     row::Row,
-    table::{InvalidCsv, Table, TableRow},
+    table::{InvalidCsv, MAX_CSV_ROW_BYTES, Table, TableRow},
     values::{split_emails, split_phones},
 };
 use crate::{
-    decode::{CharsetDetector, FileCharset, LineReader, excerpt},
+    excerpt::excerpt,
     fields::element::Kind,
     identity::{CardText, damage::is_calculated},
     search::fold::composed,
@@ -27,13 +26,22 @@ use crate::{
 
 /// Maximum number of characters of the example of a column.
 const MAX_EXAMPLE_CHARS: usize = 80;
-/// The number of lines in which a header can show the charset.
-const CHARSET_LINES: usize = 4;
+
+/// The choices of a user for a CSV file.
+#[derive(Debug, Default)]
+pub struct CsvOptions {
+    /// The charset of a file without a byte order mark.
+    pub charset: Option<&'static Encoding>,
+    /// The character between the cells.
+    pub delimiter: Option<char>,
+    /// The fields of columns whose headers are not known.
+    pub map: ColumnMap,
+}
 
 /// Reads a CSV file of any length, row by row.
 pub struct RowReader<'a> {
     table: Table<'a>,
-    charset: FileCharset,
+    charset: &'static Encoding,
     survey: Survey,
     /// True if no row is imported, because the names are missing or in an unknown column.
     lacks_names: bool,
@@ -51,32 +59,17 @@ struct Survey {
 }
 
 impl<'a> RowReader<'a> {
-    /// Finds the charset and the columns. `open` opens the file from its beginning each time. The
-    /// outer result fails only if a reader fails.
-    pub fn open<R: io::Read + Send + 'a>(
+    /// Reads the whole file once, and finds its columns. `open` opens the file from its beginning
+    /// each time. The outer result fails if a reader fails, or if the bytes do not fit the charset.
+    pub fn open<R: io::BufRead + Send + 'a>(
         mut open: impl FnMut() -> io::Result<R>,
-        declared: Option<&'static Encoding>,
-        map: &ColumnMap,
+        options: &CsvOptions,
     ) -> io::Result<Result<Self, InvalidCsv>> {
-        let mut lines = LineReader::new(open()?, declared, MAX_CSV_ROW_BYTES);
-        let mut detector = CharsetDetector::default();
-        while let Some((line, _)) = lines.next()? {
-            detector.feed(&line);
-        }
-        let declared = declared.or_else(|| returned::proven_charset(detector.sample()));
-        let first_lines: Vec<_> = detector
-            .sample()
-            .iter()
-            .take(CHARSET_LINES)
-            .cloned()
-            .collect();
-        let mut charset = detector.finish(declared, lines.marked_charset());
-        if charset.is_guessed
-            && let Some(better) = better_charset(&first_lines, charset.name())
-        {
-            charset.replace_guess(better);
-        }
-        let mut open_table = || Table::open(LineBuffer::new(open()?, charset.clone()), map);
+        let charset = Decoded::new(open()?, options.charset)?.charset();
+        let mut open_table = || {
+            let text = Decoded::new(open()?, options.charset)?;
+            Table::open(Buffer::new(text, MAX_CSV_ROW_BYTES)?, options)
+        };
         let survey = match open_table()? {
             Ok(table) => Survey::read(table)?,
             Err(error) => return Ok(Err(error)),
@@ -84,7 +77,7 @@ impl<'a> RowReader<'a> {
         Ok(open_table()?.map(|table| Self {
             table,
             charset,
-            lacks_names: !survey.has_names && !map.covers(&survey.columns),
+            lacks_names: !survey.has_names && !options.map.covers(&survey.columns),
             survey,
         }))
     }
@@ -104,7 +97,7 @@ impl<'a> RowReader<'a> {
             .zip(&self.survey.columns)
             .filter_map(describe)
             .collect();
-        Err(InvalidCsv(format!(
+        Err(InvalidCsv::Header(format!(
             "found no names, so nothing was imported: the header needs a column with a name or an \
              organization. Rename a column, or give a column map such as '#1=name;#2=phone'. To \
              import contacts without names, map every column. The columns with values are: [{}]",
@@ -124,7 +117,7 @@ impl<'a> RowReader<'a> {
         ImportFile {
             format: ImportFileFormat::Csv,
             charset: self.charset.name().to_owned(),
-            charset_guessed: self.charset.is_guessed,
+            delimiter: Some(self.table.delimiter.into()),
             columns: self.survey.columns.clone(),
             fields,
         }
@@ -155,8 +148,8 @@ impl<'a> RowReader<'a> {
         let columns = &self.table.columns;
         if self.lacks_names {
             let problem = format!(
-                "line {} has no column with a name: {}",
-                record.line,
+                "row {} has no column with a name: {}",
+                record.number,
                 excerpt(&record.cells)
             );
             return Err(RejectedCard::new(problem, Vec::new()));
@@ -173,7 +166,7 @@ impl<'a> RowReader<'a> {
             }
             let name = &*columns.name(index);
             let before = cells;
-            self.add_cell(&mut cells, name, unguarded(cell), record.charset);
+            self.add_cell(&mut cells, name, unguarded(cell));
             if *column == Some(Column::Id) {
                 cells.mark_id(before);
             }
@@ -205,7 +198,7 @@ impl<'a> RowReader<'a> {
                 }
                 (Some(Column::Exported), _) => exported = Some(text),
                 // This charset has most Vietnamese accents only as separate characters.
-                (Some(column), _) if record.charset == Some(WINDOWS_1258) => {
+                (Some(column), _) if self.charset == WINDOWS_1258 => {
                     row.take(name, column, &composed(text.to_owned()));
                 }
                 (Some(column), _) => row.take(name, column, text),
@@ -222,7 +215,7 @@ impl<'a> RowReader<'a> {
             row.put_family_first();
         }
         let mut card = row
-            .finish(record.line, cells)
+            .finish(record.number, cells)
             .map_err(|card| RejectedCard {
                 problem: format!("{}: {}", card.problem, excerpt(&record.cells)),
                 ..card
@@ -232,16 +225,9 @@ impl<'a> RowReader<'a> {
     }
 
     /// Adds a cell to the identity of the row: as it was read, and as the file has it.
-    fn add_cell(
-        &self,
-        cells: &mut CardText,
-        name: &str,
-        text: &str,
-        charset: Option<&'static Encoding>,
-    ) {
+    fn add_cell(&self, cells: &mut CardText, name: &str, text: &str) {
         let parts = [name.as_bytes(), text.as_bytes()];
-        let name = encoded(name, self.table.header_charset);
-        let text = encoded(text, charset);
+        let [name, text] = [name, text].map(|text| self.charset.encode(text).0);
         let written = [&*name, &*text];
         cells.add(&parts, (written != parts).then_some(&written));
     }
@@ -298,8 +284,4 @@ impl Survey {
 
 fn cell_text(cell: &str) -> &str {
     literal(cell).unwrap_or_else(|| unguarded(cell))
-}
-
-fn encoded<'a>(text: &'a str, charset: Option<&'static Encoding>) -> Cow<'a, [u8]> {
-    charset.map_or_else(|| text.as_bytes().into(), |charset| charset.encode(text).0)
 }

@@ -2,66 +2,78 @@
 
 use std::{collections::VecDeque, io};
 
-use encoding_rs::Encoding;
+use grapevine_table::{
+    Buffer, Hints, LINE_BREAKS, Layout, Row, UnclearDelimiter, declared_delimiter,
+};
 
 use super::{
-    columns::{ColumnMap, Columns},
-    header::{
-        FileStart, appended_header, declared_delimiter, has_person, is_header, is_marked_header,
-        unknown_header,
-    },
-    line_buffer::{LineBuffer, MAX_CSV_ROW_BYTES, Span},
+    columns::{Column, Columns},
+    header::{FileStart, appended_header, has_person, is_header, is_marked_header, unknown_header},
     record::{MAX_CSV_COLUMNS, Record},
+    rows::CsvOptions,
+    values::is_phone_or_email,
 };
-use crate::{
-    csv::{columns::Column, record::LINE_BREAKS, values::is_phone_or_email},
-    decode::BOM,
-    fields::element::Kind,
-};
+use crate::{fields::element::Kind, vcard::line_reader::BOM};
 
-/// The reason why a CSV file cannot be read at all. It is always the header. No state changed.
+/// Maximum number of bytes of one row.
+pub(super) const MAX_CSV_ROW_BYTES: usize = 1_024 * 1_024;
+
+/// The reason why a CSV file cannot be read at all. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line 1, column 1: {0}")]
-pub struct InvalidCsv(pub(super) String);
+pub enum InvalidCsv {
+    /// The header is missing, or does not fit the column map.
+    #[error("line 1, column 1: {0}")]
+    Header(String),
+    /// The file has more than one reading.
+    #[error(transparent)]
+    Delimiter(#[from] UnclearDelimiter),
+}
 
 /// A row that fits its header.
 pub(super) struct TableRow {
-    pub(super) line: u64,
+    pub(super) number: u64,
     pub(super) cells: Vec<String>,
-    /// The charset, unless it is UTF-8.
-    pub(super) charset: Option<&'static Encoding>,
     /// The index of a cell that a person should check, and the reason.
     pub(super) warning: Option<(usize, &'static str)>,
 }
 
 pub(super) struct Table<'a> {
-    lines: LineBuffer<'a>,
+    buffer: Buffer<'a>,
     start: FileStart,
     first_columns: Columns,
     /// The columns under the latest header.
     pub(super) columns: Columns,
-    /// The charset of the latest header, unless it is UTF-8.
-    pub(super) header_charset: Option<&'static Encoding>,
-    delimiter: char,
+    pub(super) delimiter: char,
     /// The problems of skipped rows that were not returned yet.
     rejected: VecDeque<String>,
     /// The number of titles and further headers so far.
     pub(super) stray_lines: usize,
     /// Each line before this one is a row of its own, because it lies between two stray quotes.
     single_lines_until: u64,
-    /// The line of an unclosed quote, if no row has followed it yet.
-    unclosed_line: Option<u64>,
+    /// The row of an unclosed quote, if no row has followed it yet.
+    unclosed_row: Option<u64>,
 }
 
 impl<'a> Table<'a> {
     /// Reads the header. The outer result fails only if the reader fails.
     pub(super) fn open(
-        mut lines: LineBuffer<'a>,
-        map: &ColumnMap,
+        mut buffer: Buffer<'a>,
+        options: &CsvOptions,
     ) -> io::Result<Result<Self, InvalidCsv>> {
-        lines.fill()?;
-        let invalid = |problem: &str| Ok(Err(InvalidCsv(problem.to_owned())));
-        let Some(start) = FileStart::read(lines.text()) else {
+        let map = &options.map;
+        let hints = Hints {
+            delimiter: options.delimiter,
+            likely: None,
+            is_header: &|row| is_header(&Record::new(row)),
+        };
+        let layout = match Layout::find(buffer.text(), hints) {
+            Ok(layout) => layout,
+            Err(error) => return Ok(Err(error.into())),
+        };
+        buffer.skip(layout.start)?;
+        let invalid = |problem: &str| Ok(Err(InvalidCsv::Header(problem.to_owned())));
+        // A list of people may lack a header, so its names and numbers show more than its shape.
+        let Some(start) = FileStart::read(buffer.text(), layout.delimiter) else {
             return invalid("the file is empty: it needs at least a header");
         };
         let names = &start.header.cells;
@@ -76,9 +88,11 @@ impl<'a> Table<'a> {
             ));
         }
         let columns = Columns::new(names.clone(), &start.sample, map);
+        for bytes in &start.row_bytes {
+            buffer.consume(*bytes)?;
+        }
         Ok(Ok(Self {
-            header_charset: lines.consume(start.bytes).charset,
-            lines,
+            buffer,
             first_columns: columns.clone(),
             columns,
             delimiter: start.header.delimiter,
@@ -86,35 +100,32 @@ impl<'a> Table<'a> {
             rejected: start.rejected.clone().into(),
             start,
             single_lines_until: 0,
-            unclosed_line: None,
+            unclosed_row: None,
         }))
     }
 
     /// Returns the next row, or the reason why it is rejected; `None` at the end.
     pub(super) fn next(&mut self) -> io::Result<Option<Result<TableRow, String>>> {
-        while self.rejected.is_empty() && self.lines.fill()? {
-            let line = self.lines.line_number;
+        while self.rejected.is_empty() && !self.buffer.text().is_empty() {
+            let number = self.buffer.row();
             let (record, warning) = self.next_record();
-            if self.skip_header(&record) {
-                continue;
+            let is_skipped = self.take_header(&record) || record.filled_cells() == 0;
+            self.buffer.consume(record.bytes)?;
+            if !is_skipped || record.bytes > MAX_CSV_ROW_BYTES {
+                return Ok(Some(self.check(number, &record).map(|()| TableRow {
+                    number,
+                    cells: record.cells,
+                    warning,
+                })));
             }
-            let span = self.lines.consume(record.bytes);
-            if record.filled_cells() == 0 && !span.is_too_long {
-                continue;
-            }
-            return Ok(Some(self.check(line, &record, span).map(|()| TableRow {
-                line,
-                cells: record.cells,
-                charset: span.charset,
-                warning,
-            })));
         }
         Ok(self.rejected.pop_front().map(Err))
     }
 
     /// Returns the next record with its [`TableRow::warning`], but does not consume it.
     fn next_record(&mut self) -> (Record, Option<(usize, &'static str)>) {
-        let line = self.lines.first_line();
+        let text = self.buffer.text();
+        let line = text.split(LINE_BREAKS).next().unwrap_or_default();
         if line.starts_with(BOM) && !line.contains(self.delimiter) && self.columns.names.len() > 1 {
             // An appended file without a header may have another delimiter too.
             let row = Record::sniff(line);
@@ -122,8 +133,8 @@ impl<'a> Table<'a> {
                 self.delimiter = row.delimiter;
             }
         }
-        let is_single = self.lines.line_number < self.single_lines_until;
-        let text = if is_single { line } else { self.lines.text() };
+        let is_single = self.buffer.row() < self.single_lines_until;
+        let text = if is_single { line } else { text };
         let mut record = Record::parse(text, self.delimiter);
         let mut warning = None;
         if record.bytes > line.len() {
@@ -135,7 +146,7 @@ impl<'a> Table<'a> {
                 }
                 Lines::SeveralRows => {
                     let line_breaks = text.matches('\n').count().max(text.matches('\r').count());
-                    self.single_lines_until = self.lines.line_number + line_breaks as u64;
+                    self.single_lines_until = self.buffer.row() + line_breaks as u64;
                     record = Record::parse(line, self.delimiter);
                 }
             }
@@ -150,13 +161,13 @@ impl<'a> Table<'a> {
         (record, unclosed.or(warning))
     }
 
-    /// Consumes `record` and returns true if it is the title or the header of an appended file.
-    fn skip_header(&mut self, record: &Record) -> bool {
+    /// Returns true if `record` is the title or the header of an appended file.
+    fn take_header(&mut self, record: &Record) -> bool {
         let is_title = self.start.titles.contains(&record.cells);
         if !is_title && (record.filled_cells() == 0 || has_person(record)) {
             return false;
         }
-        let text = &self.lines.text()[..record.bytes];
+        let text = &self.buffer.text()[..record.bytes];
         // An appended file can have another delimiter. So if the number of cells does not fit, we
         // detect the delimiter again.
         let fits = record.cells.len() == self.columns.names.len().max(2);
@@ -166,50 +177,39 @@ impl<'a> Table<'a> {
             Record::sniff(text)
         };
         let is_repeated = header.cells == self.start.header.cells;
-        if is_title || declared_delimiter(text).is_some() {
-            self.lines.consume(record.bytes);
-        } else if is_repeated || is_header(&header) || is_marked_header(text) {
+        if !is_title && declared_delimiter(text.trim_start_matches(BOM)).is_none() {
+            if !is_repeated && !is_header(&header) && !is_marked_header(text) {
+                return false;
+            }
             // A header without a known name may really be a person, so the import reports it.
             self.rejected
                 .extend(unknown_header(&header).filter(|_| !is_repeated));
-            self.header_charset = self.lines.consume(record.bytes).charset;
             self.delimiter = header.delimiter;
             self.columns = self.first_columns.for_header(header.cells);
-        } else {
-            return false;
         }
         self.stray_lines += 1;
         true
     }
 
-    fn check(&mut self, line: u64, record: &Record, span: Span) -> Result<(), String> {
+    fn check(&mut self, number: u64, record: &Record) -> Result<(), String> {
         let columns = self.columns.names.len();
         let is_row = || record.cells.len() >= columns || is_person(record, &self.columns.meanings);
-        if let Some(start) = self.unclosed_line.filter(|_| !is_row()) {
+        if let Some(start) = self.unclosed_row.filter(|_| !is_row()) {
             return Err(format!(
-                "line {line} seems to continue the unclosed quote in line {start}"
+                "row {number} seems to continue the unclosed quote in row {start}"
             ));
         }
-        self.unclosed_line = record.unclosed_cell.map(|_| line);
-        if span.is_too_long {
+        self.unclosed_row = record.unclosed_cell.map(|_| number);
+        if record.bytes > MAX_CSV_ROW_BYTES {
             return Err(format!(
-                "line {line} has more than {MAX_CSV_ROW_BYTES} bytes"
+                "row {number} has more than {MAX_CSV_ROW_BYTES} bytes"
             ));
         }
         // Rows may be shorter than the header, because Outlook leaves out empty cells at the end.
         if record.width() > columns {
             let cells = record.cells.len();
             return Err(format!(
-                "line {line} has {cells} columns, and the header has {columns}"
-            ));
-        }
-        let is_invalid = |cell: &String| span.has_invalid_bytes && cell.contains('\u{fffd}');
-        if let Some(index) = record.cells.iter().position(is_invalid) {
-            return Err(format!(
-                "line {line}, column {} ({}) is not valid {}: correct it, or choose another charset",
-                index + 1,
-                self.columns.name(index),
-                span.charset.map_or("UTF-8", Encoding::name),
+                "row {number} has {cells} columns, and the header has {columns}"
             ));
         }
         Ok(())
@@ -233,14 +233,12 @@ fn classify_lines(record: &Record, text: &str, columns: &[Option<Column>]) -> Li
     let mut lines = text.split(LINE_BREAKS);
     let first = lines.next().unwrap_or_default();
     // If two stray quotes have joined rows, the first and the last line each look like a whole row.
-    let are_ends_full = is_full(first) && lines.clone().next_back().is_some_and(is_full);
-    // Prose has a space after a comma, and the rows of most files have none.
-    let spacing = is_spaced(first, record.delimiter);
-    let mut rows = lines.filter(|line| {
-        is_spaced(line, record.delimiter).is_some_and(|spaced| !spaced || spacing == Some(true))
-    });
-    let has_rows = rows.clone().any(is_full);
-    let has_people = rows.any(|line| is_person(&parse(line), columns));
+    let are_ends_full = is_full(first) && lines.next_back().is_some_and(is_full);
+    let row = Row::parse(text.trim_start_matches(BOM), record.delimiter);
+    let has_rows = row.may_be_joined(columns.len());
+    let has_people = row
+        .inner_rows()
+        .any(|line| is_person(&parse(line), columns));
     let cell = record
         .cells
         .iter()
@@ -259,12 +257,6 @@ fn classify_lines(record: &Record, text: &str, columns: &[Option<Column>]) -> Li
     }
     cell.filter(|_| has_people || (are_ends_full && (has_rows || expects_one_line)))
         .map_or(Lines::OneRow, Lines::Doubtful)
-}
-
-/// Returns true if a space follows each delimiter before the first quote; `None` if there is none.
-fn is_spaced(line: &str, delimiter: char) -> Option<bool> {
-    let (_, rest) = line.split('"').next()?.split_once(delimiter)?;
-    Some(rest.split(delimiter).all(|cell| cell.starts_with(' ')))
 }
 
 /// Returns true if the row has a number or an e-mail address in a column for them.

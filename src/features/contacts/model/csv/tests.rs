@@ -15,8 +15,12 @@ pub(super) fn read(
     map: &str,
 ) -> Result<Vec<Result<Card, RejectedCard>>, InvalidCsv> {
     let map = ColumnMap::read(map).expect("the map is valid");
-    let mut reader =
-        RowReader::open(|| Ok(file.as_ref()), None, &map).expect("memory can be read")?;
+    let options = CsvOptions {
+        map,
+        ..CsvOptions::default()
+    };
+    let reader = RowReader::open(|| Ok(file.as_ref()), &options);
+    let mut reader = reader.map_err(|error| InvalidCsv::Header(error.to_string()))??;
     reader.check_columns()?;
     let mut rows = Vec::new();
     while let Some(row) = reader.next_card().expect("memory can be read") {
@@ -41,7 +45,7 @@ fn stamp() -> WriteStamp<'static> {
 }
 
 #[test]
-fn rejected_rows_are_reported_with_their_line() {
+fn rejected_rows_are_reported_with_their_number_in_a_spreadsheet() {
     let rows = read(
         "Name,Notes\nAda\n ,\n,x\nEve,\n\"a\nb\",1\nx,1,,\ny,1,2\n",
         "",
@@ -51,8 +55,8 @@ fn rejected_rows_are_reported_with_their_line() {
         .iter()
         .map(|row| row.as_ref().err().map(|row| row.problem.as_str()))
         .collect();
-    let nobody = "line 4 needs a name, an organization, an e-mail address or a phone number: x";
-    let wide = "line 9 has 3 columns, and the header has 2";
+    let nobody = "row 4 needs a name, an organization, an e-mail address or a phone number: x";
+    let wide = "row 8 has 3 columns, and the header has 2";
     // Empty rows are skipped. Empty cells at the end may be missing or too many.
     assert_eq!(problems, [None, Some(nobody), None, None, None, Some(wide)]);
     let nobody = read("Notes,Birthday\na,\n", "").expect_err("no column identifies a person");
@@ -237,8 +241,8 @@ proptest! {
     ) {
         for file in [&bytes, text.as_bytes()] {
             let _refused = read(file, "#1=name");
-            read([b"Name,Phone\nAda,5550101\n", file].concat(), "").expect("no row refuses a file");
         }
+        read(format!("Name,Phone\nAda,5550101\n{text}"), "").expect("no row refuses a file");
     }
 
     #[test]

@@ -84,12 +84,6 @@ impl Facts {
         facts.any(|fact| fact[0] == field.0 && fact.ends_with(&hash))
     }
 
-    /// Returns true if any field has the value `text`.
-    pub(crate) fn has_text(&self, text: &str) -> bool {
-        let hash = hash(text);
-        self.0.iter().any(|fact| fact.ends_with(&hash))
-    }
-
     /// Returns the length of the list `field`, up to its last value in this set.
     pub(crate) fn list_len(&self, field: FieldId) -> usize {
         let list = self.0.iter().filter(|fact| fact[0] == field.0);

@@ -13,16 +13,14 @@ use std::{
 use grapevine_api::RejectedProperty;
 
 use super::{
+    charset::FileCharset,
     head::split_line,
+    line_reader::LineReader,
     lines::{Line, RawCards},
     property::Property,
     rejected::RejectedCard,
 };
-use crate::{
-    decode::{FileCharset, LineReader},
-    editing::draft::fit_group,
-    identity::uid::id_of_uid,
-};
+use crate::{editing::draft::fit_group, identity::uid::id_of_uid};
 
 /// Maximum number of memberships of all groups in a file.
 pub(crate) const MAX_MEMBERSHIPS: usize = 1_000_000;
@@ -52,15 +50,15 @@ impl ImportedContactGroups {
     /// Reads the groups of a file. `open` opens the file from its beginning each time.
     pub(super) fn read<'a, R: BufRead + Send + 'a>(
         mut open: impl FnMut() -> io::Result<R>,
-        charset: &FileCharset,
+        charset: FileCharset,
     ) -> io::Result<Self> {
         let mut groups = Self::default();
-        if !has_members(LineReader::new(open()?, charset.marked, MAX_NAME_BYTES))? {
+        if !has_members(LineReader::new(open()?, MAX_NAME_BYTES))? {
             return Ok(groups);
         }
         let mut memberships = 0;
         for finds_people in [false, true] {
-            let mut cards = RawCards::new(open()?, charset.clone());
+            let mut cards = RawCards::new(open()?, charset);
             while let Some(card) = cards.next()? {
                 if finds_people {
                     groups.find(&card.lines);

@@ -1,36 +1,29 @@
 //! Splits vCard files into cards of unfolded lines in UTF-8.
 //!
-//! It finds where cards begin and end (a card may contain another one as its `AGENT`), and decodes
-//! charsets. The lines of two people never end in one card.
+//! It finds where cards begin and end (a card may contain another one as its `AGENT`). The lines of
+//! two people never end in one card.
 
 use std::io;
 
-use encoding_rs::{Encoding, UTF_8};
-
 use super::{
-    head::{Head, head, split_line},
-    text::{begins, from_quoted_printable},
+    charset::FileCharset,
+    text::begins,
     unfolder::{BEGIN, END, LineUnfolder, MAX_CARD_BYTES, is_agent, strip_begin},
 };
-use crate::decode::{CharsetDetector, FileCharset, MAX_EXCERPT_CHARS, excerpt};
+use crate::excerpt::{MAX_EXCERPT_CHARS, excerpt};
 
 /// The reason why a file cannot be read at all. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnreadableFile {
     /// The file has no `BEGIN:VCARD`.
-    #[error("the file has no vCard: it needs a line BEGIN:VCARD")]
+    #[error("the file has no vCard: it needs a line BEGIN:VCARD. For a table, use --format csv")]
     NoCard,
-    /// The declared charset of the file is unknown.
-    #[error("{0} is not a known charset: use a name such as utf-8 or windows-1252")]
+    /// The bytes do not fit the charset, or it is unknown.
+    #[error("{0}")]
     Charset(String),
     /// The file has more cards than the caller allows.
     #[error("the file has more than {0} vCards")]
     TooManyCards(usize),
-}
-
-/// Returns the charset with this name.
-pub fn read_charset(label: &str) -> Result<&'static Encoding, UnreadableFile> {
-    Encoding::for_label(label.as_bytes()).ok_or_else(|| UnreadableFile::Charset(label.to_owned()))
 }
 
 /// The lines of a card, without its `BEGIN` and `END`.
@@ -71,9 +64,9 @@ pub(crate) struct RawCards<'a> {
 }
 
 impl<'a> RawCards<'a> {
-    pub(crate) fn new(reader: impl io::Read + Send + 'a, charset: FileCharset) -> Self {
+    pub(crate) fn new(reader: impl io::BufRead + Send + 'a, charset: FileCharset) -> Self {
         Self {
-            lines: LineUnfolder::new(reader, charset.marked),
+            lines: LineUnfolder::new(reader),
             charset,
             stray_lines: 0,
             stray_person: Vec::new(),
@@ -105,7 +98,7 @@ impl<'a> RawCards<'a> {
 
     fn add_stray_line(&mut self, line: &[u8]) {
         self.stray_lines += 1;
-        let text = Line::decode(line, &self.charset).text;
+        let text = self.charset.decode(line).text;
         let name = text
             .split_once([':', ';'])
             .and_then(|(name, _)| name.rsplit('.').next());
@@ -143,7 +136,7 @@ impl<'a> RawCards<'a> {
         };
         if begins && is_agents {
             self.nested += 1;
-            card.extend_agent(line);
+            card.extend_agent(line, self.charset);
         } else if begins {
             self.nested = 0;
             card.lines.push(Line {
@@ -153,54 +146,20 @@ impl<'a> RawCards<'a> {
             return self.open.replace(RawCard::default());
         } else if self.nested > 0 {
             self.nested -= usize::from(ends);
-            card.extend_agent(line);
+            card.extend_agent(line, self.charset);
         } else if ends {
             return self.open.take();
         } else {
-            card.push(line, &self.charset);
+            card.push(line, self.charset);
         }
         None
     }
 }
 
-/// Reads all of a file to find its charset.
-pub(super) fn detect_charset(
-    reader: impl io::Read + Send,
-    declared: Option<&'static Encoding>,
-) -> io::Result<FileCharset> {
-    let mut lines = LineUnfolder::new(reader, declared);
-    let mut detector = CharsetDetector::default();
-    while let Some(line) = lines.next()? {
-        if let Some(value) = undeclared_value(&line) {
-            detector.feed(&value);
-        } else if !line.is_ascii() && own_charset(&line).is_none() {
-            detector.feed(&line);
-        }
-    }
-    Ok(detector.finish(declared, lines.reader.marked_charset()))
-}
-
-fn own_charset(line: &[u8]) -> Option<&'static Encoding> {
-    let charset = Head::read(head(line)?).charset?;
-    Encoding::for_label(charset.as_bytes()).filter(|charset| charset.is_ascii_compatible())
-}
-
-/// Returns the bytes of a quoted-printable value that is not UTF-8 and names no charset.
-fn undeclared_value(line: &[u8]) -> Option<Vec<u8>> {
-    let head = head(line)?;
-    let value = Some(&line[head.len() + 1..]).filter(|value| value.contains(&b'='))?;
-    let head = Head::read(head);
-    if !head.quoted_printable || head.charset.is_some() {
-        return None;
-    }
-    let bytes = from_quoted_printable(str::from_utf8(value).ok()?.trim_end_matches('='))?;
-    str::from_utf8(&bytes).is_err().then_some(bytes)
-}
-
 impl RawCard {
-    fn push(&mut self, line: &[u8], charset: &FileCharset) {
+    fn push(&mut self, line: &[u8], charset: FileCharset) {
         if self.fits(line) {
-            self.lines.push(Line::decode(line, charset));
+            self.lines.push(charset.decode(line));
         }
     }
 
@@ -218,12 +177,12 @@ impl RawCard {
         starts.count() > 1 && [["FN:", "FN;"], ["N:", "N;"]].iter().any(is_repeated)
     }
 
-    fn extend_agent(&mut self, line: &[u8]) {
+    fn extend_agent(&mut self, line: &[u8], charset: FileCharset) {
         if self.fits(line)
             && let Some(agent) = self.lines.last_mut()
         {
             agent.text.push('\n');
-            agent.text.push_str(&String::from_utf8_lossy(line));
+            agent.text.push_str(&charset.decode(line).text);
         }
     }
 
@@ -247,34 +206,6 @@ impl Line {
             problem: None,
         }
     }
-
-    /// Decodes a line. Unless it is UTF-8, its own charset counts before that of the file.
-    fn decode(bytes: &[u8], file: &FileCharset) -> Self {
-        let charset = file.for_line(bytes);
-        if charset == UTF_8
-            && let Ok(text) = str::from_utf8(bytes)
-        {
-            return Self::with_charset(text, file).unwrap_or_else(|| Self::new(text.to_owned()));
-        }
-        let charset = own_charset(bytes).unwrap_or(charset);
-        let (text, failed) = charset.decode_without_bom_handling(bytes);
-        Self {
-            text: text.into_owned(),
-            bytes: Some(bytes.to_vec()),
-            problem: failed.then(|| format!("the line is not valid {}", charset.name())),
-        }
-    }
-
-    /// Adds the charset of the file to a quoted-printable line, which is decoded later.
-    fn with_charset(line: &str, file: &FileCharset) -> Option<Self> {
-        let charset = file.for_line(&undeclared_value(line.as_bytes())?);
-        let (head, value) = split_line(line).filter(|_| charset != UTF_8)?;
-        Some(Self {
-            text: format!("{head};CHARSET={}:{value}", charset.name()),
-            bytes: Some(line.into()),
-            problem: None,
-        })
-    }
 }
 
 #[cfg(test)]
@@ -282,12 +213,12 @@ mod tests {
     use super::*;
 
     fn read(bytes: &[u8], charset: Option<&str>) -> Vec<RawCard> {
-        let declared = charset.map(|name| read_charset(name).expect("the charset is known"));
-        let charset = detect_charset(bytes, declared).expect("memory can be read");
-        let mut at_once = RawCards::new(bytes, charset.clone());
+        let declared = charset.and_then(|name| grapevine_table::parse_charset(name).ok());
+        let charset = FileCharset::new(bytes, declared).expect("it is text");
+        let open = |capacity| charset.open(io::BufReader::with_capacity(capacity, bytes));
         // The result must not depend on how many bytes are read at once.
-        let trickle = io::BufReader::with_capacity(3, bytes);
-        let mut pieces = RawCards::new(trickle, charset);
+        let [mut at_once, mut pieces] = [bytes.len(), 3]
+            .map(|capacity| RawCards::new(open(capacity).expect("it is text"), charset));
         let mut cards = Vec::new();
         while let Some(card) = at_once.next().expect("memory can be read") {
             assert_eq!(
@@ -372,7 +303,7 @@ mod tests {
     fn a_very_long_line_uses_a_limited_amount_of_memory() {
         let huge = card(&[&b"NOTE:"[..], &vec![b'x'; 3 * MAX_CARD_BYTES], b"\r\n"].concat());
         let file = [&huge[..], &card(b"FN:B\r\n")].concat();
-        let mut lines = LineUnfolder::new(&file[..], None);
+        let mut lines = LineUnfolder::new(&file[..]);
         while let Some(line) = lines.next().expect("memory can be read") {
             assert!(line.len() <= MAX_CARD_BYTES + 1);
         }

@@ -15,8 +15,8 @@ fn check_account(bytes: &[u8]) -> usize {
     let Ok(file) = CardFile::read(bytes, None, 100) else {
         return 0;
     };
-    let charset = detect_charset(bytes, None).expect("memory can be read");
-    let mut raw_card = RawCards::new(bytes, charset);
+    let charset = FileCharset::new(bytes, None).expect("it is text");
+    let mut raw_card = RawCards::new(charset.open(bytes).expect("it is text"), charset);
     let mut lines = 0;
     for card in &file.cards {
         let raw_card = raw_card

@@ -2,10 +2,10 @@
 
 use std::{collections::VecDeque, io, mem};
 
-use encoding_rs::Encoding;
-
-use super::head::{Head, head};
-use crate::decode::{BOM, LineReader};
+use super::{
+    head::{Head, head},
+    line_reader::{BOM, LineReader},
+};
 
 /// Maximum number of bytes of one card.
 pub(crate) const MAX_CARD_BYTES: usize = 8 * 1_024 * 1_024;
@@ -14,7 +14,7 @@ pub(super) const END: &[u8] = b"END:VCARD";
 
 /// Joins folded lines, quoted-printable soft breaks and base64 data without folding.
 pub(super) struct LineUnfolder<'a> {
-    pub(super) reader: LineReader<'a>,
+    reader: LineReader<'a>,
     /// True if `\r` alone ends a line, as in some old files. Each card decides with its first line.
     is_return_a_break: bool,
     /// The line so far. The next one may continue it.
@@ -24,12 +24,9 @@ pub(super) struct LineUnfolder<'a> {
 }
 
 impl<'a> LineUnfolder<'a> {
-    pub(super) fn new(
-        reader: impl io::Read + Send + 'a,
-        declared: Option<&'static Encoding>,
-    ) -> Self {
+    pub(super) fn new(reader: impl io::BufRead + Send + 'a) -> Self {
         Self {
-            reader: LineReader::new(reader, declared, MAX_CARD_BYTES),
+            reader: LineReader::new(reader, MAX_CARD_BYTES),
             is_return_a_break: true,
             current: Vec::new(),
             parts: VecDeque::new(),

@@ -15,7 +15,8 @@ const en = {
   queued: (/** @type {number} */ n) => (n === 1 ? "1 more file follows." : `${n} more files follow.`),
   charset: "Character set",
   automatic: "Automatic",
-  guessed: "This is a guess.",
+  wrongCharset: "The file has another character set. Choose it above. For a file from Excel, it is usually windows-1252.",
+  unclearDelimiter: "It is unclear what separates the columns. Add a first line such as sep=; to the file, and choose it again.",
   checkLetters: "If letters look wrong, choose another character set.",
   scripts: {
     unicode: "Unicode",
@@ -116,7 +117,8 @@ const vi = {
   queued: (n) => `Còn ${n} tệp tiếp theo.`,
   charset: "Bảng mã",
   automatic: "Tự động",
-  guessed: "Đây là phỏng đoán.",
+  wrongCharset: "Tệp dùng bảng mã khác. Hãy chọn bảng mã ở trên. Tệp từ Excel thường dùng windows-1258 hoặc windows-1252.",
+  unclearDelimiter: "Không rõ ký tự nào phân cách các cột. Hãy thêm một dòng đầu như sep=; vào tệp rồi chọn lại tệp.",
   checkLetters: "Nếu chữ hiển thị sai, hãy chọn bảng mã khác.",
   scripts: {
     unicode: "Unicode",

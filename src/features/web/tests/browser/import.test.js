@@ -65,13 +65,16 @@ for (const width of [1300, 375]) {
     const rows =
       "Tripulante;Aparato;Email;Camarote\nJosé Muñoz;+34 600 000 001;jose@example.org;4\nMaría Peña;+34 600 000 002;;5\n;;;6\n";
     await choose(page, { "tripulación.csv": Buffer.from(rows, "latin1") });
+    await page.getByText("The file has another character set").waitFor();
+    await checkLayout(page, "charset");
+    await page.getByLabel("Character set").selectOption("windows-1252");
     await page.getByText("Some columns were not recognized").waitFor();
     await page.getByText("guessed from their values: Tripulante, Aparato").waitFor();
     assert.equal(await page.getByLabel("Email", { exact: true }).inputValue(), "email");
     await page.getByLabel("Tripulante").selectOption({ label: "Name" });
     await page.getByLabel("Aparato").selectOption({ label: "Phone (Work)" });
     await list(page, "The first contacts").getByText("+34 600 000 002").waitFor();
-    await page.getByText(/This is a guess.*José, Muñoz/).waitFor();
+    await page.getByText(/If letters look wrong.*José, Muñoz/).waitFor();
     await checkLayout(page, "preview");
     await page.getByLabel("Character set").selectOption("windows-1250");
     await page.getByLabel("Email", { exact: true }).selectOption({ label: "Do not import" });

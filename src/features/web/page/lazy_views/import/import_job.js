@@ -121,8 +121,15 @@ async function run({ source, options }, dryRun) {
     if (signal.aborted) return;
     if (dryRun && error instanceof GrapevineError) error.mayHaveHappened = false;
     const isInterrupted = !dryRun && (!(error instanceof GrapevineError) || error.kind === "unreachable");
-    update({ error: isInterrupted ? texts.interrupted : error, phase: "failed" });
+    update({ error: isInterrupted ? texts.interrupted : withoutFlags(error), phase: "failed" });
   }
+}
+
+/** The node’s advice for these problems names flags of the command line. @param {unknown} error */
+function withoutFlags(error) {
+  const needs = error instanceof GrapevineError && error.problem?.needs;
+  if (needs === "charset") return texts.wrongCharset;
+  return needs === "delimiter" ? texts.unclearDelimiter : error;
 }
 
 /** @param {Source} source @param {Options} options @param {boolean} dryRun @param {AbortSignal} signal */

@@ -31,8 +31,7 @@ const NAME_FIELDS = ["name", "given", "family", "organization", "exported_from"]
 /** @param {{ report?: Report, options: Options }} properties */
 export function Charset({ report, options }) {
   const file = report?.counts.file;
-  const isGuess = !options.charset && file?.charset_guessed;
-  return html`<div class=${`cards ${isGuess ? "note" : ""}`}>
+  return html`<div class="cards">
     <label>
       ${texts.charset}
       <select value=${options.charset} onChange=${(/** @type {any} */ event) => preview({ charset: event.target.value })}>
@@ -46,8 +45,8 @@ export function Charset({ report, options }) {
       </select>
     </label>
     ${
-      (isGuess || options.charset) &&
-      html`<p class="note-text">${isGuess && `${texts.guessed} `}${texts.checkLetters}<br /><strong>${report?.samples.join(", ")}</strong></p>`
+      options.charset &&
+      html`<p class="note-text">${texts.checkLetters}<br /><strong>${report?.samples.join(", ")}</strong></p>`
     }
   </div>`;
 }

@@ -1,15 +1,4 @@
-//! Turns the bytes of an imported file into lines of text, for both vCards and CSV.
-//!
-//! A file may be joined from several files, so its charset and its line breaks can change anywhere.
-
-mod charset;
-mod line_reader;
-#[cfg(test)]
-mod tests;
-mod utf16;
-
-pub(crate) use charset::{CharsetDetector, FileCharset};
-pub(crate) use line_reader::{BOM, LineReader};
+//! Quotes a part of an imported file in a report.
 
 /// Maximum number of characters of a file that a problem quotes.
 pub(crate) const MAX_EXCERPT_CHARS: usize = 200;

@@ -1,39 +1,26 @@
 //! Splits a file into lines of a limited length.
 
-use std::io::{self, Read};
-
-use encoding_rs::Encoding;
-
-use super::utf16::Utf16Reader;
+use std::io::{self, BufRead};
 
 /// The byte order mark.
 pub(crate) const BOM: &str = "\u{feff}";
 
-/// Reads lines as bytes. UTF-16 arrives as UTF-8, and other charsets stay as they are.
-pub(crate) struct LineReader<'a> {
-    reader: Utf16Reader<Box<dyn Read + Send + 'a>>,
+/// Reads lines as bytes, because each line of a vCard may have its own charset.
+pub(super) struct LineReader<'a> {
+    reader: Box<dyn BufRead + Send + 'a>,
     max_bytes: usize,
 }
 
 impl<'a> LineReader<'a> {
-    pub(crate) fn new(
-        reader: impl Read + Send + 'a,
-        declared: Option<&'static Encoding>,
-        max_bytes: usize,
-    ) -> Self {
+    pub(super) fn new(reader: impl BufRead + Send + 'a, max_bytes: usize) -> Self {
         Self {
-            reader: Utf16Reader::new(Box::new(reader), declared),
+            reader: Box::new(reader),
             max_bytes,
         }
     }
 
-    /// The form of Unicode that the file begins with, if its first bytes show one.
-    pub(crate) const fn marked_charset(&self) -> Option<&'static Encoding> {
-        self.reader.marked_charset
-    }
-
     /// Returns the next line and its line break. A longer line is cut to `max_bytes + 1`.
-    pub(crate) fn next(&mut self) -> io::Result<Option<(Vec<u8>, &'static str)>> {
+    pub(super) fn next(&mut self) -> io::Result<Option<(Vec<u8>, &'static str)>> {
         let mut line = Vec::new();
         loop {
             let buffer = self.reader.fill_buf()?;

@@ -1,10 +1,8 @@
-//! Tests with the files of an office: joined, in old charsets, and with odd rows.
-
-use encoding_rs::Encoding;
+//! Tests with the files of an office: joined, and with odd rows.
 
 use crate::{
     Card, CardFile, RejectedCard,
-    csv::{ColumnMap, RowReader},
+    csv::{CsvOptions, RowReader},
 };
 
 /// Describes each card by its name and numbers, with `!` for a warning; a rejected one as `?`.
@@ -35,51 +33,72 @@ fn cards(file: impl AsRef<[u8]>) -> Vec<Result<Card, RejectedCard>> {
 }
 
 fn rows(file: impl AsRef<[u8]>) -> Vec<Result<Card, RejectedCard>> {
-    let reader = RowReader::open(|| Ok(file.as_ref()), None, &ColumnMap::default());
+    let reader = RowReader::open(|| Ok(file.as_ref()), &CsvOptions::default());
     let mut reader = reader
         .expect("memory can be read")
         .expect("the file has a header");
     std::iter::from_fn(|| reader.next_card().expect("memory can be read")).collect()
 }
 
-fn encode(text: &str, charset: &str) -> Vec<u8> {
-    let marked = format!("\u{feff}{text}");
-    match charset {
-        "marked" => marked.into_bytes(),
-        "utf-16le" => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        "utf-16be" => marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        _ => {
-            let charset = Encoding::for_label(charset.as_bytes()).expect("the charset is known");
-            charset.encode(text).0.into_owned()
+#[test]
+fn joined_files_may_differ_in_marks_and_line_breaks() {
+    for mark in ["", "\u{feff}"] {
+        let join = |template: &str, line_break: &str| {
+            let start = template.replace('%', "Zoë").replace('\n', line_break);
+            start + mark + &template.replace('%', "Åsa")
+        };
+        for line_break in ["\n", "\r\n", "\r"] {
+            for end in ["", "\n", "\n\x1a"] {
+                let card = format!("BEGIN:VCARD\nFN:%\nTEL:1\nEND:VCARD{end}");
+                assert_eq!(people(&cards(join(&card, line_break))), "Zoë 1|Åsa 1");
+            }
+            assert_eq!(
+                people(&rows(join("Name,Phone\n%,1\n", line_break))),
+                "Zoë 1|Åsa 1"
+            );
         }
     }
 }
 
 #[test]
-fn joined_files_may_differ_in_charset_and_line_breaks() {
-    let files = [
-        ("Zoë", "utf-8"),
-        ("Nguyễn", "marked"),
-        ("José Müller", "windows-1252"),
-        ("Иван Петров", "windows-1251"),
-        ("山田", "utf-16le"),
-        ("Åsa", "utf-16be"),
-    ];
-    for (first, first_charset) in files {
-        for (second, second_charset) in files {
-            let join = |template: &str, line_break: &str| {
-                let start = template.replace('%', first).replace('\n', line_break);
-                let end = template.replace('%', second);
-                [encode(&start, first_charset), encode(&end, second_charset)].concat()
-            };
-            let expected = format!("{first} 1|{second} 1");
-            for line_break in ["\n", "\r\n", "\r"] {
-                for end in ["", "\n", "\n\x1a"] {
-                    let card = format!("BEGIN:VCARD\nFN:%\nTEL:1\nEND:VCARD{end}");
-                    assert_eq!(people(&cards(join(&card, line_break))), expected, "{end:?}");
-                }
+fn a_line_of_a_card_has_its_own_charset_or_that_of_the_file() {
+    for (line, charset, expected) in [
+        (&b"FN:\xa325"[..], None, None),
+        (b"FN:\xa325", Some("windows-1252"), Some("£25")),
+        (b"FN;CHARSET=windows-1252:\xa325", None, Some("£25")),
+        (
+            b"FN;CHARSET=windows-1252:\xa325",
+            Some("windows-1250"),
+            Some("£25"),
+        ),
+        (
+            b"FN;CHARSET=UTF-8:\xc2\xa325",
+            Some("windows-1250"),
+            Some("£25"),
+        ),
+        (b"FN;CHARSET=UTF-8:\xa325", None, None),
+        (b"FN;QUOTED-PRINTABLE:=A325", None, None),
+        (
+            b"FN;QUOTED-PRINTABLE:=A325",
+            Some("windows-1250"),
+            Some("Ł25"),
+        ),
+    ] {
+        let file = [
+            b"BEGIN:VCARD\nFN:A\nEND:VCARD\nBEGIN:VCARD\n",
+            line,
+            b"\nEND:VCARD",
+        ];
+        match CardFile::read(&file.concat(), charset, 2) {
+            Ok(file) => assert_eq!(Some(&*people(&file.cards[1..])), expected),
+            Err(error) => {
+                assert_eq!(expected, None);
+                let message = error.to_string();
+                assert!(
+                    message.contains("card 2") && message.contains("--charset"),
+                    "{message}"
+                );
             }
-            assert_eq!(people(&rows(join("Name,Phone\n%,1\n", "\r\n"))), expected);
         }
     }
 }
@@ -128,9 +147,7 @@ fn an_odd_row_affects_no_other_row() {
         (b"A,1,\"x\nmore of the note", "A 1!|?"),
         (b"A,1,\"call\nBob, 5550100, at home\"", "A 1"),
         (b"\"A, 1, x\nB, 2\nC, 3, 5\"", "A 1!|B 2|C 3"),
-        (b"H\xe9l\xe8ne,1,x", "Hélène 1"),
         (b"A,1,x,y", "?"),
-        (b"Zo\xc3\xab\xff,1,x", "?"),
         (long.as_bytes(), "?"),
     ] {
         let file = [b"Name,Phone,Notes\n", odd, b"\nY,8,\n\"Z\",9,\"z\"\n"].concat();
