@@ -12,6 +12,7 @@ mod import_large;
 mod import_undo;
 mod interrupted_import;
 mod merges;
+mod old_files;
 mod phones;
 mod photo;
 mod reports;

@@ -247,7 +247,12 @@ async fn cards(node: &NodeClient) -> Vec<String> {
     let mut texts = Vec::new();
     for path in data.chain(exports) {
         let bytes = node.bytes(Method::GET, &path, None).await;
-        texts.push(String::from_utf8(bytes.expect("it can be read")).expect("UTF-8"));
+        let text = String::from_utf8(bytes.expect("it can be read")).expect("UTF-8");
+        // The mark of an export names the writes of its own cluster.
+        let text = text.replace("\r\n ", "");
+        let lines = text.split_inclusive('\n');
+        let lines = lines.filter(|line| !line.starts_with("X-GRAPEVINE-EXPORTED"));
+        texts.push(lines.collect());
     }
     texts
 }

@@ -10,7 +10,7 @@ use grapevine_api::ExportFormat;
 use grapevine_contacts_model::{
     CardVersion, ContactQuery, ContactTerms,
     csv::{csv_header, export_row},
-    export_card,
+    marked_card,
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionSet};
@@ -99,7 +99,7 @@ impl Export {
     }
 
     fn write(&mut self, id: &EntityId, entity: &Entity) {
-        let card = |version| export_card(id.key(), entity, version).map(String::into_bytes);
+        let card = |version| marked_card(id.key(), entity, version).map(String::into_bytes);
         let text = match self.format {
             ExportFormat::VCard3 => card(CardVersion::V3),
             ExportFormat::VCard4 => card(CardVersion::V4),

@@ -281,7 +281,7 @@ impl Import {
         let data = self.service.reads.view_with(&self.needs)?;
         data.prefetch(1, || has_rows(&data, IndexList::Merged))
             .await?;
-        let rows = self.overlay.over(&data);
+        let rows = self.overlay.over(&data, &self.service.local.store);
         let find = |card: &&Card| find_card_owner(&rows, card, |_| false).is_ok();
         data.prefetch(6 * cards.len(), || {
             cards.iter().flatten().filter(find).count()
@@ -297,7 +297,7 @@ impl Import {
         card: &Card,
     ) -> Result<(CardOwner, Entity), ServiceError> {
         let in_one_file = |id: &str| self.sources.has_others(id, card);
-        let rows = self.overlay.over(data);
+        let rows = self.overlay.over(data, &self.service.local.store);
         data.resolve(|| {
             let (owner, entity) = find_card_owner(&rows, card, in_one_file)?;
             let entity = entity.map_or_else(|| rows.contact(&owner.id), Ok)?;

@@ -6,15 +6,16 @@ use std::{
     io::{self, Seek as _, SeekFrom, Write as _},
     ops::ControlFlow,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use bytes::Bytes;
-use grapevine_contacts_model::index::merged_rows;
-use grapevine_crdt::raw::Entity;
-use grapevine_model::{EntityId, short_hash};
+use grapevine_contacts_model::{ContactVersion, index::merged_rows};
+use grapevine_crdt::raw::{Entity, VersionVector};
+use grapevine_model::{Collection, EntityId, short_hash};
 use grapevine_platform::FileExt as _;
 use grapevine_service::DataView;
-use grapevine_store::{RowRange, Rows, StoreError, Table, Visit};
+use grapevine_store::{RowRange, Rows, Snapshot, Store, StoreError, Table, Visit, read_history};
 use grapevine_util::codec;
 
 use crate::search::{ContactRows, stored_contact};
@@ -52,10 +53,12 @@ impl Overlay {
         Ok(())
     }
 
-    pub(super) const fn over<'a>(&'a self, data: &'a DataView) -> OverlayRows<'a> {
+    pub(super) fn over<'a>(&'a self, data: &'a DataView, store: &Store) -> OverlayRows<'a> {
         OverlayRows {
             overlay: self,
             data,
+            local: store.snapshot(),
+            max_versions: store.history_limits().versions,
         }
     }
 }
@@ -64,6 +67,8 @@ impl Overlay {
 pub(super) struct OverlayRows<'a> {
     overlay: &'a Overlay,
     data: &'a DataView,
+    local: Arc<Snapshot>,
+    max_versions: usize,
 }
 
 impl ContactRows for OverlayRows<'_> {
@@ -81,6 +86,20 @@ impl ContactRows for OverlayRows<'_> {
                 source,
             })?;
         Ok(codec::decode(&bytes)?)
+    }
+
+    fn history(&self, id: &str) -> Result<(Vec<ContactVersion>, bool), StoreError> {
+        let id = EntityId::new(Collection::Contacts, id).ok();
+        let versions = id.map(|id| read_history(self.data, &id)).transpose()?;
+        let versions = versions.into_iter().flatten();
+        let versions: Vec<_> = versions.map(|(_, version)| version).collect();
+        let is_full = versions.len() >= self.max_versions;
+        Ok((versions, is_full))
+    }
+
+    fn vector(&self, id: &str) -> Option<&VersionVector> {
+        let id = EntityId::new(Collection::Contacts, id).ok()?;
+        Some(&self.local.state().partition(id.partition()).vector)
     }
 }
 

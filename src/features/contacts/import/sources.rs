@@ -16,7 +16,7 @@ pub(super) struct Sources {
 impl Sources {
     /// Adds `card`, and returns all cards that `owner` got.
     pub(super) fn add(&mut self, owner: &CardOwner, card: &Card) -> ImportedCards {
-        let id = owner.merged.as_ref().unwrap_or(&owner.id);
+        let id = owner.card_id();
         let cards = self.cards.entry(short_hash(id.as_bytes())).or_default();
         cards.add(&card.identity);
         cards.clone()

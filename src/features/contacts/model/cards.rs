@@ -21,6 +21,7 @@ use grapevine_crdt::raw::Entity;
 use super::vcard::{export::export_card, version::CardVersion};
 
 pub use book::{BOOK_KEY, book_name, name_book};
+pub(crate) use changes::is_derived;
 pub use filter::{CardFilter, MatchKind, ParameterFilter, PropertyFilter, TextMatch};
 pub use group::{
     ContactGroup, GroupCardWrite, SentGroupCard, awaited_members, former_names, group_of_card,

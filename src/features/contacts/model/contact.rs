@@ -5,9 +5,10 @@
 //! names. Each phone (`phones/<id>`), e-mail address (`emails/<id>`), web address (`urls/<id>`),
 //! postal address (`addresses/<id>`) and [group](crate::fields::membership) is one attribute. So is
 //! each property of an imported card that has no field here (`vcard/<id>`), such as its photo
-//! (`vcard/photo`). Attributes for bookkeeping are `created`, `touched` (the
-//! time of an edit that only deleted), `source` (the card that was imported last), `request` (the
-//! request that created the contact) and `merged/<id>` (a contact that was merged into this one).
+//! (`vcard/photo`). Attributes for bookkeeping are `created`, `touched` (the time of an edit that
+//! only deleted), `source` (the card that was imported last), `exported` (the version of imported
+//! exports), `request` (the request that created the contact) and `merged/<id>` (a contact that was
+//! merged into this one).
 //!
 //! This module must not know how contacts are stored, sent or requested.
 
@@ -40,8 +41,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
     let draft = read_draft(entity)?;
     let updated = updated(entity);
     let updated_at = rfc3339(updated);
-    let created =
-        stored_field(entity, CREATED).and_then(|field| decode_time(field.winner().bytes()?));
+    let created = creation_time(entity);
     let created_at = created.filter(|time| *time != updated).map(rfc3339);
     let raw = RawProperty::read_all(entity);
     let conflicts = lost_values(entity);
@@ -76,9 +76,14 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
 /// Returns the draft that writes the contact in `entity` as it is; `None` if it is hidden.
 #[must_use]
 pub fn read_draft(entity: &Entity) -> Option<ContactDraft> {
-    let mut draft = is_contact(entity).then(ContactDraft::default)?;
+    is_contact(entity).then(|| draft_of(LwwMapView::new(&combined(entity)).iter()))
+}
+
+/// Returns the draft with the values of `attributes`, which must be sorted by their names.
+pub(crate) fn draft_of<'a>(attributes: impl Iterator<Item = (&'a str, &'a [u8])>) -> ContactDraft {
+    let mut draft = ContactDraft::default();
     let mut elements = Vec::new();
-    for (name, bytes) in LwwMapView::new(&combined(entity)).iter() {
+    for (name, bytes) in attributes {
         if SCALARS.contains(&name) {
             draft.set_scalar(name, Some(String::from_utf8_lossy(bytes).into_owned()));
         } else if let Some((kind, id)) = Kind::from_attribute(name) {
@@ -94,7 +99,11 @@ pub fn read_draft(entity: &Entity) -> Option<ContactDraft> {
     for (kind, element) in elements {
         draft.elements_mut(kind).push(element.into());
     }
-    Some(draft)
+    draft
+}
+
+pub(crate) fn creation_time(entity: &Entity) -> Option<Timestamp> {
+    decode_time(stored_field(entity, CREATED)?.winner().bytes()?)
 }
 
 fn phone(element: ElementDraft) -> Phone {

@@ -59,6 +59,7 @@ pub use undo::import_mark;
 pub use undo::recovery;
 pub use undo::trash;
 pub use vcard::export::export_card;
+pub use vcard::export_mark::marked_card;
 pub use vcard::lines::UnreadableFile;
 pub use vcard::version::CardVersion;
 pub use vcard::{Card, CardFile, CardForm, CardReader, RejectedCard, RejectedProperty};

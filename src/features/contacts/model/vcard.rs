@@ -13,6 +13,7 @@ pub mod edit;
 pub(crate) mod export;
 #[cfg(test)]
 mod export_laws;
+pub(crate) mod export_mark;
 pub(crate) mod fields;
 pub(crate) mod groups;
 pub(crate) mod head;
@@ -209,8 +210,10 @@ impl Card {
             parser.draft.name = name;
         }
         let uid = parser.uid.as_deref();
+        let mut identity = text.card_identity(parser.own_id, uid, &parser.draft);
+        identity.mark = parser.mark;
         Ok(Self {
-            identity: text.card_identity(parser.own_id, uid, &parser.draft),
+            identity,
             uid: parser.uid,
             form,
             draft: parser.draft,

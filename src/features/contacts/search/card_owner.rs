@@ -4,14 +4,14 @@
 use std::ops::ControlFlow;
 
 use grapevine_contacts_model::{
-    Card, IndexList,
+    Card, CardForm, ContactVersion, IndexList,
     cards::is_group_card,
-    identity::{Evidence, id_of_uid},
+    identity::{ContactPast, Evidence, id_of_uid},
     is_alias,
     trash::{Deletion, last_state},
     vcard::edit::CardOwner,
 };
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_store::{Rows, StoreError};
 
 use super::walk::{stored_contact, walk_prefix};
@@ -20,6 +20,12 @@ use super::walk::{stored_contact, walk_prefix};
 pub(crate) trait ContactRows: Rows {
     /// Like [`stored_contact`].
     fn contact(&self, id: &str) -> Result<Entity, StoreError>;
+
+    /// Returns the changes of a contact that are remembered, and whether they fill its history.
+    fn history(&self, id: &str) -> Result<(Vec<ContactVersion>, bool), StoreError>;
+
+    /// Returns the vector that this node has for the partition of a contact.
+    fn vector(&self, id: &str) -> Option<&VersionVector>;
 }
 
 /// Finds the contact that `card` belongs to, or returns the id of the new contact that it makes.
@@ -36,7 +42,7 @@ pub(crate) fn find_card_owner(
     let mut best: Option<(Evidence, CardOwner, Entity)> = None;
     let mut free_id = None;
     for id in identity.candidates() {
-        let Some((owner, entity)) = find_with_deleted(rows, id)? else {
+        let Some((owner, entity)) = find_with_past(rows, id, card)? else {
             free_id = free_id.or(Some(id));
             // The card has its own id, and that id is free. The namesake id is only for a card
             // whose id belongs to another person, so we need not read it.
@@ -49,11 +55,7 @@ pub(crate) fn find_card_owner(
         let evidence = if *id == identity.content_id {
             Some(Evidence::SameCard)
         } else {
-            owner.evidence(
-                &entity,
-                card,
-                in_one_file(owner.merged.as_ref().unwrap_or(&owner.id)),
-            )
+            owner.evidence(&entity, card, in_one_file(owner.card_id()))
         };
         if evidence == Some(Evidence::SameCard) {
             return Ok((owner, Some(entity)));
@@ -74,12 +76,43 @@ pub(crate) fn find_card_owner(
     // If all candidates belong to other people, the card gets its content id. An earlier import of
     // this card may already have created that contact.
     if free_id.is_none()
-        && let Some((owner, entity)) = find_with_deleted(rows, &identity.content_id)?
+        && let Some((owner, entity)) = find_with_past(rows, &identity.content_id, card)?
     {
         return Ok((owner, Some(entity)));
     }
     let id = free_id.unwrap_or(&identity.content_id);
-    Ok((CardOwner::new(id.clone()), None))
+    let mut owner = CardOwner::new(id.clone());
+    // The contact may have left the trash.
+    if let Some(vector) = rows.vector(id) {
+        owner.past = ContactPast::new(card, (id, &Entity::default()), vector);
+    }
+    Ok((owner, None))
+}
+
+/// Like [`find_with_deleted`], with what the node knows of the earlier values of the contact.
+fn find_with_past(
+    rows: &dyn ContactRows,
+    id: &str,
+    card: &Card,
+) -> Result<Option<(CardOwner, Entity)>, StoreError> {
+    let mut found = find_with_deleted(rows, id)?;
+    if let Some((owner, entity)) = &mut found
+        && let Some(vector) = rows.vector(owner.card_id())
+        && card.form != CardForm::Row
+    {
+        let merged = owner.merged.as_ref().map(|id| rows.contact(id));
+        let merged = merged.transpose()?;
+        let contact = (owner.card_id(), merged.as_ref().unwrap_or(entity));
+        owner.past = ContactPast::new(card, contact, vector);
+        if !owner.past.knows_export() {
+            let merged = owner.merged.iter().zip(&merged);
+            for (id, entity) in merged.chain([(&owner.id, &*entity)]) {
+                let (versions, is_full) = rows.history(id)?;
+                owner.past.add_history(entity, &versions, is_full);
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Like [`find`], but also finds a contact in the trash if there is no other.
@@ -103,8 +136,8 @@ fn find_with_deleted(
             return Ok(ControlFlow::Continue(()));
         }
         let mut owner = CardOwner {
-            id: row.id.to_owned(),
             merged: Some(id.to_owned()),
+            ..CardOwner::new(row.id.to_owned())
         };
         if let Some(original) = owner.original_id(&entity) {
             owner.merged = (original != row.id).then(|| original.to_owned());

@@ -294,7 +294,7 @@ fn read_elements(attributes: &Attributes, kind: Kind) -> Vec<Element> {
 }
 
 /// Returns true if the line has no conflicts of its own: it is generated, or a field has its value.
-pub(super) fn is_derived(raw: &RawProperty) -> bool {
+pub(crate) fn is_derived(raw: &RawProperty) -> bool {
     raw.field.is_some() || GENERATED.contains(&raw.property.as_str())
 }
 

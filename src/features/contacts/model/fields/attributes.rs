@@ -27,6 +27,8 @@ pub(crate) const DEPARTMENT: &str = "department";
 pub(crate) const CREATED: &str = "created";
 pub(crate) const TOUCHED: &str = "touched";
 pub(crate) const SOURCE: &str = "source";
+/// The version of the exports of other clusters that the contact got.
+pub(crate) const EXPORTED: &str = "exported";
 pub(crate) const REQUEST: &str = "request";
 /// The import that created the contact: see [`import_mark`](crate::undo::import_mark).
 pub(crate) const IMPORT: &str = "import";
@@ -52,8 +54,8 @@ pub(crate) const AWAITED_PREFIX: &str = "member/";
 pub(crate) const FORMER_PREFIX: &str = "former/";
 
 /// Attributes for bookkeeping. A user does not write them, so they have no conflicts to show.
-const BOOKKEEPING: [&str; 8] = [
-    AUTHORS, CREATED, TOUCHED, SOURCE, REQUEST, IMPORT, CARD_NAME, CARD_UID,
+const BOOKKEEPING: [&str; 9] = [
+    AUTHORS, CREATED, TOUCHED, SOURCE, EXPORTED, REQUEST, IMPORT, CARD_NAME, CARD_UID,
 ];
 
 /// Whether an attribute is for bookkeeping, and not written by the user.

@@ -30,6 +30,7 @@ use crate::{
     },
     identity::uid::{SUM_BYTES, derived, first, id_of_uid, parse_uuid, sum_of},
     vcard::{
+        export_mark::ExportMark,
         head::head,
         text::{is_one_of, split_unquoted},
     },
@@ -57,6 +58,8 @@ pub struct CardIdentity {
     pub(crate) serial: Option<String>,
     /// Only rows of our own export have this.
     pub(crate) exported: Option<ExportedFacts>,
+    /// Only cards of our own export have this.
+    pub(crate) mark: Option<ExportMark>,
     /// The fields that a CSV file has columns for; `None` for a vCard.
     pub(crate) fields: Option<BTreeSet<FieldId>>,
     /// An id that is derived from the text of the card. It finds the contact if the card was read
@@ -178,6 +181,7 @@ impl CardText {
             content_id,
             serial,
             exported: None,
+            mark: None,
             fields: None,
             namesake,
             text_id: None,
@@ -200,6 +204,12 @@ impl CardIdentity {
     /// The id that the card names, even if it is a serial number.
     pub(crate) fn given_id(&self) -> &str {
         self.serial.as_ref().unwrap_or(&self.id)
+    }
+
+    /// Returns the mark of the card, unless it was copied from the card of another contact.
+    pub(crate) fn mark_of(&self, id: &str) -> Option<&ExportMark> {
+        let mark = self.mark.as_ref();
+        mark.filter(|mark| mark.facts.contains(FieldId::ID, id))
     }
 
     /// Marks a row of our own export. Its id is that of a contact, however short it is.

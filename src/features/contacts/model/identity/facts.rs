@@ -6,10 +6,13 @@ use crate::{
     editing::draft::ContactDraft,
     fields::{
         attributes::SCALARS,
-        element::{ElementDraft, Kind},
+        element::{ElementDraft, Kind, short_id},
         name_parts::NamePartsExt as _,
+        photo::{parser::PhotoSource, view::is_photo},
+        raw_property::RawProperty,
     },
     search::fold::composed,
+    vcard::{convert::neutral_line, head::split_line},
 };
 
 const FACT_BYTES: usize = 6;
@@ -22,10 +25,14 @@ pub(crate) struct FieldId(u8);
 impl FieldId {
     pub(crate) const GROUP: Self = Self(0x40);
     pub(crate) const PHOTO: Self = Self(0x41);
-    /// The id of the contact that a row was exported from.
+    /// The id of the contact that a row or a card was exported from.
     pub(crate) const ID: Self = Self(0x42);
-    /// The export that a row comes from.
+    /// The export that a row or a card comes from.
     pub(crate) const EXPORT: Self = Self(0x43);
+    /// A kept line of a card, other than a photo.
+    const LINE: Self = Self(0x44);
+    /// A phone number without its spaces and punctuation, which phones rewrite.
+    const DIGITS: Self = Self(0x45);
 
     pub(crate) fn scalar(name: &str) -> Self {
         Self(SCALARS.iter().take_while(|field| **field != name).count() as u8)
@@ -45,6 +52,14 @@ impl FieldId {
     pub(crate) const fn label(kind: Kind) -> Self {
         Self(0x30 + kind as u8)
     }
+
+    pub(crate) fn is_label(self) -> bool {
+        Kind::ALL.map(Self::label).contains(&self)
+    }
+
+    pub(crate) fn is_line(self) -> bool {
+        [Self::LINE, Self::PHOTO].contains(&self)
+    }
 }
 
 /// A set of values. Each is a field, an index in the list of this field, and a hash of four bytes.
@@ -58,6 +73,52 @@ impl Facts {
             facts.insert(field, index, &text);
         }
         facts
+    }
+
+    /// Like [`Self::from_draft`], for a vCard with these kept `lines`.
+    pub(crate) fn from_card<'a>(
+        draft: &ContactDraft,
+        lines: impl IntoIterator<Item = &'a RawProperty>,
+    ) -> Self {
+        let mut facts = Self::from_draft(draft);
+        for phone in &draft.phones {
+            if let Some(digits) = digits(&phone.content) {
+                facts.insert(FieldId::DIGITS, 0, &digits);
+            }
+        }
+        for (field, text) in lines.into_iter().map(line_value) {
+            facts.insert(field, 0, &text);
+        }
+        facts
+    }
+
+    /// Returns the values of a vCard that are in this set, as the card writes them.
+    pub(crate) fn shared_with(&self, draft: &ContactDraft, lines: &[RawProperty]) -> Self {
+        let mut shared = Self::from_card(draft, lines);
+        shared.0.retain(|fact| self.has_fact(*fact));
+        for phone in &draft.phones {
+            if digits(&phone.content).is_some_and(|text| self.contains(FieldId::DIGITS, &text)) {
+                shared.insert(FieldId::content(Kind::Phone), 0, &phone.content);
+            }
+        }
+        shared
+    }
+
+    pub(crate) fn has_line(&self, raw: &RawProperty) -> bool {
+        let (field, text) = line_value(raw);
+        // The records of 0.7.0 and before have a hash of the whole line of a photo.
+        self.contains(field, &text)
+            || (is_photo(raw) && self.contains(field, &short_id(&[&raw.line], 0)))
+    }
+
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        other.0.iter().all(|fact| self.has_fact(*fact))
+    }
+
+    /// The index of a value does not matter.
+    fn has_fact(&self, [field, _, hash @ ..]: [u8; FACT_BYTES]) -> bool {
+        let mut facts = self.0.iter();
+        facts.any(|fact| fact[0] == field && fact.ends_with(&hash))
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
@@ -79,9 +140,8 @@ impl Facts {
     }
 
     pub(crate) fn contains(&self, field: FieldId, text: &str) -> bool {
-        let hash = hash(text);
-        let mut facts = self.0.iter();
-        facts.any(|fact| fact[0] == field.0 && fact.ends_with(&hash))
+        let [a, b, c, d] = hash(text);
+        self.has_fact([field.0, 0, a, b, c, d])
     }
 
     /// Returns the length of the list `field`, up to its last value in this set.
@@ -137,6 +197,28 @@ pub(crate) fn values(draft: &ContactDraft) -> Vec<(FieldId, usize, String)> {
         }
     }
     values
+}
+
+/// Returns a short text for a kept line. The version of its card does not matter.
+fn line_value(raw: &RawProperty) -> (FieldId, String) {
+    let short = |text: &str| short_id(&[text], 0);
+    if !is_photo(raw) {
+        return (FieldId::LINE, short(&neutral_line(raw)));
+    }
+    let text = match PhotoSource::parse(raw) {
+        PhotoSource::Inline { base64, .. } => short(base64.trim_end_matches('=')),
+        PhotoSource::Elsewhere(uri) => short(&uri),
+        PhotoSource::Unreadable(_) => {
+            let (_, value) = split_line(&raw.line).unwrap_or_default();
+            short(value.rsplit(',').next().unwrap_or_default().trim())
+        }
+    };
+    (FieldId::PHOTO, text)
+}
+
+fn digits(number: &str) -> Option<String> {
+    let digits = number.replace([' ', '-', '.', '/', '(', ')'], "");
+    (!digits.is_empty()).then_some(digits)
 }
 
 pub(crate) fn name_parts(draft: &ContactDraft) -> [Option<&str>; 5] {

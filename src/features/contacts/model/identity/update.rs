@@ -35,6 +35,7 @@ use crate::{
 /// The rules for one card. By default, the card replaces single values, such as the title, adds to
 /// lists, such as the phones, and removes nothing.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "the rules are independent")]
 pub(crate) struct Update {
     /// The values that the card had before. They change nothing in the contact.
     pub(crate) base: Facts,
@@ -44,6 +45,8 @@ pub(crate) struct Update {
     /// The values of the last import of the same export. If a person corrects a number twice, and
     /// imports the file each time, the second correction replaces the first.
     pub(crate) corrections: Facts,
+    /// If true, a kept line of the contact stays unless the base has it.
+    pub(crate) keeps_newer_lines: bool,
     /// If true, the card replaces a single value only if that value is removable.
     pub(crate) current_wins: bool,
     /// If true, changes that spreadsheets make on their own do not count, such as `0123` to `123`.

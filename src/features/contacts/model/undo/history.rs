@@ -89,6 +89,12 @@ impl ContactVersion {
         merged.filter(|_| self.kind() == ChangeKind::Edited)
     }
 
+    /// Returns the changed attributes with their old values.
+    pub(crate) fn replaced(&self) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
+        let before = self.before.iter();
+        before.map(|(name, bytes)| (name.as_str(), bytes.as_deref()))
+    }
+
     /// The kind of the change.
     #[must_use]
     pub const fn kind(&self) -> ChangeKind {

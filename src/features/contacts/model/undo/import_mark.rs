@@ -140,6 +140,12 @@ pub fn undo(entity: &Entity, import: ImportId, stamp: WriteStamp<'_>) -> Option<
     Some(cells)
 }
 
+/// Returns true if an import created the contact, and did not just bring it back from the trash.
+pub(crate) fn is_created_by_import(state: &Entity) -> bool {
+    LwwMapView::new(state).get(IMPORT).is_some()
+        && ImportMark::read_all(state).any(|mark| !mark.was_in_trash)
+}
+
 /// Returns `draft` without the groups that imports gave to `entity`. The imported file does not
 /// name them, and yet they are no later edits.
 pub(crate) fn without_import_groups(entity: &Entity, mut draft: ContactDraft) -> ContactDraft {

@@ -4,6 +4,8 @@
 //! version writes differently: quoted-printable, charsets, types without a name (vCard 2.1), and
 //! data (`ENCODING=b`, `data:`). Law: a converted line has the same meaning as before.
 
+use std::collections::BTreeSet;
+
 use super::{
     address_label::{self, LABEL},
     fields::{OMIT_YEAR, day_line, read_day},
@@ -38,6 +40,23 @@ pub(crate) fn line_in(raw: &RawProperty, version: CardVersion) -> String {
         }
         _ => format!("{head}:{value}"),
     }
+}
+
+/// Returns a text for comparing `raw` with its conversions. These reorder and respell parameters.
+pub(crate) fn neutral_line(raw: &RawProperty) -> String {
+    let three = RawProperty {
+        line: line_in(raw, CardVersion::V3),
+        version: CardVersion::V3.name().to_owned(),
+        property: raw.property.clone(),
+        field: raw.field.clone(),
+        order: raw.order,
+    };
+    let line = line_in(&three, CardVersion::V4);
+    let (head, value) = split_line(&line).unwrap_or(("", &line));
+    let head = head.to_ascii_lowercase();
+    let words: BTreeSet<&str> = head.split([';', ',', '=', '"']).collect();
+    let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
+    format!("{}:{value}", words.join(";"))
 }
 
 /// Returns the name and the parameters of a line. The mark of the preferred element is written as

@@ -1,6 +1,6 @@
 //! Imports a card into its contact.
 
-use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, FieldKey, LwwMapView};
+use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, FieldKey, LwwMapView, Rank};
 use grapevine_model::merged;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ use super::{
     version::CardVersion,
 };
 use crate::{
-    contact::read_draft,
+    contact::{creation_time, read_draft},
     editing::{
         draft::{ContactDraft, check_scalar},
         edits::{Change, ContactEdit, WriteStamp, diff, draft_attributes, keep},
@@ -20,17 +20,18 @@ use crate::{
     },
     fields::{
         attributes::{
-            ADDED_PREFIX, Attributes, GROUP_PREFIX, MERGED_PREFIX, NAME, REQUEST, SCALARS, SOURCE,
+            ADDED_PREFIX, Attributes, EXPORTED, MERGED_PREFIX, NAME, REQUEST, SCALARS, SOURCE,
             stored_field,
         },
-        element::{Kind, short_id},
-        photo::view::{is_photo, photos},
+        name_parts::{NameParts, NamePartsExt as _},
+        photo::view::{PHOTO, is_photo},
         raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
         rules::InvalidField,
     },
     identity::{
-        Evidence, ImportedCards,
-        facts::{Facts, FieldId, values},
+        ContactPast, Evidence, ImportedCards,
+        facts::{Facts, FieldId},
+        past::{facts_of, has_only_old_values, is_outdated},
         person::Comparison,
         record::ImportRecord,
         update::Update,
@@ -45,13 +46,25 @@ pub struct CardOwner {
     pub id: String,
     /// If the card belongs to a contact that was merged into this one: the id of that contact.
     pub merged: Option<String>,
+    /// What the node knows of its earlier values. Only a vCard needs that.
+    pub past: ContactPast,
 }
 
 impl CardOwner {
     /// The contact `id`, without a merge.
     #[must_use]
-    pub const fn new(id: String) -> Self {
-        Self { id, merged: None }
+    pub fn new(id: String) -> Self {
+        Self {
+            id,
+            merged: None,
+            past: ContactPast::default(),
+        }
+    }
+
+    /// The id that the card stands for: that of the merged contact, if there is one.
+    #[must_use]
+    pub fn card_id(&self) -> &str {
+        self.merged.as_ref().unwrap_or(&self.id)
     }
 
     /// The attribute in which the contact remembers the cards that were imported under this id.
@@ -86,8 +99,9 @@ impl CardOwner {
             return Some(Evidence::SameCard);
         }
         let mut former = record.facts.unwrap_or_default();
+        former.extend(self.past.former());
         if let Some(exported) = &identity.exported
-            && *self.merged.as_ref().unwrap_or(&self.id) == identity.id
+            && self.card_id() == identity.id
         {
             former.extend(&exported.all);
         }
@@ -102,12 +116,19 @@ impl CardOwner {
         .evidence()
     }
 
-    /// Returns true if the contact is deleted, or if [`restore`] would change one of its fields.
+    /// Returns true if the contact is deleted, or if [`restore`] would change a field or the photo.
     #[must_use]
     pub fn edited_since(&self, entity: &Entity, card: &Card) -> bool {
         read_draft(entity).is_none_or(|current| {
             let update = self.restoration(entity, &current, card, false);
-            update.apply(&current, &card.draft) != current
+            let mut photos = card.raw.iter().filter(|raw| is_photo(raw)).peekable();
+            let has_other_photo = if photos.peek().is_some() {
+                let shown = facts_of(entity);
+                !photos.all(|photo| shown.has_line(photo))
+            } else {
+                update.removable.list_len(FieldId::PHOTO) > 0
+            };
+            has_other_photo || update.apply(&current, &card.draft) != current
         })
     }
 
@@ -130,6 +151,10 @@ impl CardOwner {
                     .filter(|field, _| field == FieldId::GROUP),
             );
         }
+        if card.identity.mark_of(&self.id).is_some() {
+            // Other files may leave out photos, but our export does not.
+            removable.extend(&facts_of(entity).filter(|field, _| field == FieldId::PHOTO));
+        }
         Update {
             removable: removable.filter(|field, _| is_only_card && card.identity.covers(field)),
             current_wins: self.merged.is_some(),
@@ -141,9 +166,15 @@ impl CardOwner {
 
     /// Returns the rules that apply only the values that the file has changed.
     fn update(&self, entity: &Entity, record: &ImportRecord, card: &Card) -> Update {
-        let last = record.facts.clone();
+        let is_new_card = card.form != CardForm::Row && !record.has_text(&card.identity);
         let mut update = Update {
-            base: last.unwrap_or_else(|| removed_values(entity, &card.draft)),
+            base: match &record.facts {
+                last if is_new_card => self.past.base(entity, last.as_ref(), card),
+                Some(last) => last.clone(),
+                None if stored_field(entity, SOURCE).is_none() => Facts::default(),
+                None => self.past.removed_values(entity, card),
+            },
+            keeps_newer_lines: is_new_card,
             current_wins: self.merged.is_some() || record.has_text(&card.identity),
             ..Update::default()
         };
@@ -178,14 +209,15 @@ fn has_merges(entity: &Entity) -> bool {
 /// the contact so far.
 ///
 /// A card that the contact got before changes nothing, even if the contact was edited or deleted
-/// since. Of any other card, only the values count that differ from the last imported card:
+/// since. Of any other card, only the values count that differ from the last imported card, from
+/// its export, and from those that the contact has had (see [`ContactPast`]):
 ///
 /// - Single values, such as the name, replace those of the contact. If the card belongs to a
 ///   contact that was merged into this one, they only fill empty fields. A replaced edit stays as a
 ///   conflict. If the contact consists of several cards, a note is appended.
 /// - Phones, e-mail, web and postal addresses and groups are added.
-/// - The properties that are kept for export replace those of the previous card with this `UID`.
-///   Only another photo replaces a photo.
+/// - The properties that are kept for export replace those of the previous card with this `UID`,
+///   but not those that were added since. Only another photo replaces a photo.
 ///
 /// Values are removed in two cases, unless somebody has edited them since: if a row of our own
 /// export has lost them, and if the same text was read before in another charset or column map.
@@ -197,17 +229,31 @@ pub fn import(
 ) -> Result<ContactEdit, InvalidField> {
     let state = last_state(entity);
     let record = owner.record(&state);
+    if record.has_last(source) || owner.past.is_unedited_export(card) {
+        return Ok((Vec::new(), Change::Unchanged));
+    }
     let mut update = owner.update(&state, &record, card);
     let current = read_draft(&state);
-    let is_old = |(field, _, text): &(FieldId, usize, String)| {
-        update.base.contains(*field, text) || (*field == FieldId::GROUP && is_default_group(text))
+    let is_card = card.form != CardForm::Row;
+    let is_untraced = |name: &str| is_card && owner.past.is_untraced(&state, name);
+    let has_base = update.is_from_spreadsheet || record.facts.is_some();
+    let is_exported = card.identity.mark_of(owner.card_id()).is_some();
+    let changes_nothing = if entity.is_visible() {
+        update.keeps_newer_lines && is_outdated(card, &state, &update.base)
+    } else if current.is_some() || owner.past.knows_export() {
+        // An old file must not undo a deletion. Only a value that is certainly new does.
+        let mut base = update.base.clone();
+        for name in SCALARS.into_iter().filter(|name| is_untraced(name)) {
+            let text = card.draft.scalar(name).unwrap_or_default();
+            base.insert(FieldId::scalar(name), 0, text);
+        }
+        record.has_text(&card.identity)
+            || (is_card && !has_base && !is_exported)
+            || has_only_old_values(&card.draft, &base)
+    } else {
+        false
     };
-    // A repeated import must not undo a deletion. Only a card with a new value brings the contact
-    // back.
-    let stays_deleted = current.is_some()
-        && !entity.is_visible()
-        && (record.has_text(&card.identity) || values(&card.draft).iter().all(is_old));
-    if record.has_last(source) || stays_deleted {
+    if changes_nothing {
         return Ok((Vec::new(), Change::Unchanged));
     }
     if let Some(current) = &current
@@ -222,12 +268,16 @@ pub fn import(
             || source.has_others(&card.identity)
             || (has_other_text && is_joined && !update.is_from_spreadsheet);
     }
-    // Only an export or an earlier import shows which values were edited since. Without them, every
-    // replaced value would look like a conflict.
-    let has_base = update.is_from_spreadsheet || record.facts.is_some();
+    if current.is_none() {
+        update = Update::default();
+    }
     let (mut cells, change) = write(entity, card, (owner, source), &update, stamp)?;
-    if let Some(current) = current.filter(|_| has_base && entity.is_visible()) {
-        keep_as_conflicts(&current, &update, &mut cells);
+    // For any other row, every replaced value would look like a conflict.
+    if entity.is_visible() && (is_card || has_base) {
+        // A card with the group of an import comes from an export, and not from the imported file.
+        let has_group = card.draft.groups.iter().any(|name| is_default_group(name));
+        let may_be_old = |name: &str| (!has_base || has_group) && !is_exported && is_untraced(name);
+        keep_as_conflicts(entity, &update, may_be_old, &mut cells);
     }
     Ok((cells, change))
 }
@@ -263,18 +313,29 @@ fn write(
             .map_err(|detail| InvalidField::new(NOTE, format!("{detail} with that of the card")))?;
     }
     let mut target = draft_attributes(entity, draft, stamp.region);
-    let mut facts = Facts::from_draft(&card.draft);
-    // A photo that the last import already had must not replace a photo that was set since.
-    let mut has_new_photo = false;
-    for photo in card.raw.iter().filter(|raw| is_photo(raw)) {
-        let hash = short_id(&[&photo.line], 0);
-        has_new_photo |= !update.base.contains(FieldId::PHOTO, &hash);
-        facts.insert(FieldId::PHOTO, 0, &hash);
-    }
+    let mut facts = Facts::from_card(&card.draft, &card.raw);
+    // A line or a photo that is no news must not replace one that was set since.
+    let is_new = |raw: &RawProperty| !update.base.has_line(raw);
+    let has_new_photo = card.raw.iter().any(|raw| is_photo(raw) && is_new(raw));
+    let stored = RawProperty::read_all(&state);
+    let shown = Facts::from_card(&ContactDraft::default(), stored.iter().map(|(_, raw)| raw));
+    let mut lines = Vec::new();
     for (index, raw) in card.raw.iter().enumerate() {
-        if has_new_photo || !is_photo(raw) {
+        let is_taken = if is_photo(raw) {
+            has_new_photo
+        } else {
+            is_new(raw) || shown.has_line(raw)
+        };
+        if is_taken {
             target.extend([raw.encode_after(&card.raw[..index])]);
+            lines.push(raw);
         }
+    }
+    if let Some(mark) = &card.identity.mark {
+        facts.insert(FieldId::EXPORT, 0, &mark.to_text());
+    }
+    if let Some(version) = owner.past.export_record((&owner.id, &state), card) {
+        target.insert(EXPORTED.to_owned(), version);
     }
     if let Some(exported) = &card.identity.exported {
         facts.insert(FieldId::EXPORT, 0, &exported.text);
@@ -289,7 +350,7 @@ fn write(
     keep(
         &state,
         &mut target,
-        &[REQUEST, SOURCE, MERGED_PREFIX, ADDED_PREFIX],
+        &[REQUEST, SOURCE, EXPORTED, MERGED_PREFIX, ADDED_PREFIX],
     );
     // A CSV row cannot carry the other vCard properties, so the stored ones stay. They also stay if
     // they may come from another card.
@@ -299,10 +360,14 @@ fn write(
         || source.has_others(&card.identity)
         || (card.identity.namesake.is_none() && !owner.record(&state).has_text(&card.identity))
     {
-        merge_raw(&state, card, &mut target);
+        merge_raw(&state, &lines, |_| true, &mut target);
+    } else if update.keeps_newer_lines {
+        merge_raw(&state, &lines, is_new, &mut target);
     }
-    for photo in photos(&state).filter(|_| !has_new_photo) {
-        keep(&state, &mut target, &[&photo]);
+    for (name, raw) in stored.iter().filter(|_| !has_new_photo) {
+        if is_photo(raw) && !update.removable.has_line(raw) {
+            keep(&state, &mut target, &[name]);
+        }
     }
     let (mut cells, change) = diff(entity, target, stamp);
     if !entity.is_visible() {
@@ -315,18 +380,42 @@ fn write(
     Ok((cells, change))
 }
 
-/// The editor of a file has not seen the later edits of the contact. If `cells` replace
-/// one of them, it stays as a conflict.
-fn keep_as_conflicts(current: &ContactDraft, update: &Update, cells: &mut [FieldCell]) {
-    for FieldCell { field, cell } in cells {
+/// The editor of a file has not seen the later edits of the contact. If `cells` replace one of
+/// them, it stays as a conflict. Where the value of the file `may_be_old`, that is the conflict.
+fn keep_as_conflicts(
+    entity: &Entity,
+    update: &Update,
+    may_be_old: impl Fn(&str) -> bool,
+    cells: &mut Vec<FieldCell>,
+) {
+    let current = read_draft(entity).unwrap_or_default();
+    let is_edited = |name: &str, new: Option<&[u8]>| match current.scalar(name) {
+        Some(text) => {
+            new != Some(text.as_bytes())
+                && !(name == NOTE && update.appends_note)
+                && !update.base.contains(FieldId::scalar(name), text)
+        }
+        None if name == PHOTO => {
+            let photo = LwwMapView::new(entity).get(PHOTO);
+            let photo = photo.and_then(RawProperty::decode);
+            photo.is_some_and(|photo| !update.base.has_line(&photo))
+        }
+        None => false,
+    };
+    let mut keeps_name = false;
+    for FieldCell { field, cell } in &mut *cells {
         if let Some(name) = field.attribute()
-            && let Some(text) = current.scalar(name)
-            && cell.bytes() != Some(text.as_bytes())
-            && !(name == NOTE && update.appends_note)
-            && !update.base.contains(FieldId::scalar(name), text)
+            && is_edited(name, cell.bytes())
         {
             cell.seen = CausalContext::default();
+            if may_be_old(name) {
+                cell.rank = Rank::at(creation_time(entity).unwrap_or_default());
+                keeps_name |= name == NAME;
+            }
         }
+    }
+    if keeps_name || may_be_old(NameParts::FIELD) {
+        cells.retain(|cell| cell.field.attribute() != Some(NameParts::FIELD));
     }
 }
 
@@ -345,40 +434,21 @@ fn imported_values(entity: &Entity) -> Facts {
     Facts::from_draft(&without_import_groups(entity, draft))
 }
 
-/// Returns the values of `card` that the contact has had, as far as its cells show. They stand in
-/// for the values of the last card if the record lacks them.
-fn removed_values(entity: &Entity, card: &ContactDraft) -> Facts {
-    if stored_field(entity, SOURCE).is_none() {
-        return Facts::default();
-    }
-    let mut former = card.clone();
-    former.name_parts = None;
-    for name in SCALARS {
-        if stored_field(entity, name).is_none_or(|field| field.winner().bytes().is_some()) {
-            former.set_scalar(name, None);
-        }
-    }
-    let has_had = |name: String| stored_field(entity, &name).is_some();
-    former
-        .groups
-        .retain(|name| has_had(format!("{GROUP_PREFIX}{name}")));
-    for kind in Kind::ALL {
-        let elements = former.elements_mut(kind);
-        elements
-            .retain(|new| has_had(kind.attribute(&short_id(&[kind.prefix(), &new.content], 0))));
-    }
-    Facts::from_draft(&former)
-}
-
-/// Keeps the export properties of other cards, as long as they and those of `card` stay within the
-/// limits.
-fn merge_raw(entity: &Entity, card: &Card, target: &mut Attributes) {
+/// Keeps the stored export properties for which `stays` is true, as long as they and the `new` ones
+/// are within the limits.
+fn merge_raw(
+    entity: &Entity,
+    new: &[&RawProperty],
+    stays: impl Fn(&RawProperty) -> bool,
+    target: &mut Attributes,
+) {
     let size = |raw: &RawProperty| raw.line.len();
-    let mut bytes: usize = card.raw.iter().map(size).sum();
-    let mut lines = card.raw.len();
-    for (name, raw) in RawProperty::read_all(entity) {
+    let mut bytes: usize = new.iter().copied().map(size).sum();
+    let mut lines = new.len();
+    let stored = RawProperty::read_all(entity).into_iter();
+    for (name, raw) in stored.filter(|(_, raw)| stays(raw)) {
         let replaced = SINGLE.contains(&raw.property.as_str())
-            && card.raw.iter().any(|other| other.property == raw.property);
+            && new.iter().any(|other| other.property == raw.property);
         bytes += size(&raw);
         lines += 1;
         if !replaced && bytes <= MAX_RAW_BYTES && lines <= MAX_RAW_PROPERTIES {
@@ -400,7 +470,10 @@ fn is_same_for_users(id: &str, entity: &Entity, cells: &[FieldCell], card: &Card
             .iter()
             .filter(|name| is_default_group(name));
         draft.groups.extend(groups.cloned());
-        let text = text_of(&export_draft(id, entity, &draft, version));
+        let mut text = text_of(&export_draft(id, entity, &draft, version));
+        if let Some((text, mark)) = text.as_mut().zip(card.identity.mark.as_ref()) {
+            text.add_line(&mark.line(), None);
+        }
         if text.is_some_and(|text| card.identity.is_of(text)) {
             return true;
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use super::{
     RejectedProperty,
     address_label::{self, LABEL},
+    export_mark::{ExportMark, MARK_PROPERTY},
     fields::{
         UNIT_SEPARATOR, WHOLE_ADDRESS, WHOLE_NAME, basic_day, day_of, fit_parts, label, labels,
         name_parts, organization_parts,
@@ -55,6 +56,8 @@ pub(crate) struct CardParser {
     pub(crate) uid: Option<String>,
     /// The id in a card that a node exported.
     pub(crate) own_id: Option<String>,
+    /// The mark of that card. It describes the file, so the contact does not keep it.
+    pub(crate) mark: Option<ExportMark>,
     pub(crate) draft: ContactDraft,
     /// The index and name of each line that was read, and the field that it became.
     read: Vec<(usize, String, Option<FieldMapping>)>,
@@ -89,6 +92,10 @@ impl CardParser {
         let name = property.name.clone();
         if property.name == "VERSION" {
             return; // every raw line has the version
+        }
+        if property.name == MARK_PROPERTY {
+            self.mark = property.first().as_deref().and_then(ExportMark::from_text);
+            return;
         }
         let mapped = self.map(property);
         if mapped.is_some() {
