@@ -672,7 +672,7 @@ export interface CardProperty {
 export interface CardReport {
   contact?: Contact | null;
   /**
-   * True if the card is unchanged, but its contact was edited or deleted since its import.
+   * True if the card is unchanged, but its contact was edited or deleted since.
    */
   edited_since?: boolean;
   /**

@@ -253,7 +253,7 @@ fn print_hints(counts: &ImportCounts, edited: usize, is_dry_run: bool) {
     if edited > 0 {
         let contacts = counted(edited, "contact was", "contacts were");
         eprintln!(
-            "grapevine: {contacts} edited or deleted since an earlier import; \
+            "grapevine: {contacts} edited or deleted since the export or an earlier import; \
              --restore takes that back"
         );
     }

@@ -42,7 +42,7 @@ pub struct CardReport {
     /// Why the card was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// True if the card is unchanged, but its contact was edited or deleted since its import.
+    /// True if the card is unchanged, but its contact was edited or deleted since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub edited_since: bool,
     /// The contact as it will look. Only the first 20 people of a dry run have it.
