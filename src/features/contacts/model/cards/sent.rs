@@ -222,3 +222,22 @@ pub fn has_uid(id: &str, entity: &Entity, uid: &str) -> bool {
         None => uid == id || id_of_uid(uid) == id,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_phone_need_not_name_the_charset_of_its_card() {
+        let text = "\u{feff}BEGIN:VCARD\r\nFN:Zoë\r\nEND:VCARD\r\n";
+        let mut cards = vec![b"BEGIN:VCARD\r\nFN:Zo\xeb\r\nEND:VCARD\r\n".to_vec()];
+        for text in [text, &text[3..]] {
+            cards.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+            cards.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
+        }
+        for bytes in cards {
+            let card = repaired(only_card(&bytes).expect("it is a card"));
+            assert_eq!(card.lines[0].text, "FN:Zoë");
+        }
+    }
+}
