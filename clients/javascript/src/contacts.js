@@ -167,7 +167,10 @@ export class Contacts {
    *   onCard?: (card: CardReport) => void, signal?: AbortSignal }} options
    * @returns {Promise<ImportCounts>}
    */
-  async import(file, { type, map, delimiter, name, group, dryRun, restore, onCard = () => {}, signal }) {
+  async import(
+    file,
+    { type, map, delimiter, name, group, dryRun, restore, onCard = () => {}, signal },
+  ) {
     const headers = { "Content-Type": type, Accept: "application/x-ndjson" };
     const call = {
       body: file,

@@ -15,7 +15,7 @@ before(async () => {
 });
 after(() => browser?.close());
 
-/** Defines a test with an empty node. @param {string} name @param {number} width @param {(page: Page, client: Grapevine) => Promise<void>} act */
+/** Defines a test with an empty node. @param {string} name @param {number} width @param {(page: Page, client: Grapevine, errors: string[]) => Promise<void>} act */
 function importTest(name, width, act) {
   test(`${name}, at ${width} pixels`, async (testContext) => {
     const cluster = await Cluster.start(1);
@@ -24,7 +24,7 @@ function importTest(name, width, act) {
     const options = /** @type {const} */ ({ width, height: 1_100, serviceWorkers: "block" });
     const { page, context, errors } = await visit(browser, `${url}/#/contacts/import`, options);
     testContext.after(() => context.close());
-    await act(page, new Grapevine({ nodes: url }));
+    await act(page, new Grapevine({ nodes: url }), errors);
     assert.deepEqual(errors, []);
   });
 }
@@ -61,7 +61,7 @@ async function submit(page, count) {
 const CREW = "Name,Job Title,Phone\nAnna Berg,Purser,020 7946 0001\nBob Lind,Cook,020 7946 0002\nCy Dahl,Mate,020 7946 0003\n";
 
 for (const width of [1300, 375]) {
-  importTest("the preview writes nothing, and the import uses its charset and columns", width, async (page, client) => {
+  importTest("the preview writes nothing, and the import uses its charset and columns", width, async (page, client, errors) => {
     const rows =
       "Tripulante;Aparato;Email;Camarote\nJosé Muñoz;+34 600 000 001;jose@example.org;4\nMaría Peña;+34 600 000 002;;5\n;;;6\n";
     await choose(page, { "tripulación.csv": Buffer.from(rows, "latin1") });
@@ -69,6 +69,7 @@ for (const width of [1300, 375]) {
     await checkLayout(page, "charset");
     await page.getByLabel("Character set").selectOption("windows-1252");
     await page.getByText("Some columns were not recognized").waitFor();
+    assert.match(errors.splice(0).join("\n"), /^.*status of 422.*$/, "the browser logs the one refusal");
     await page.getByText("guessed from their values: Tripulante, Aparato").waitFor();
     assert.equal(await page.getByLabel("Email", { exact: true }).inputValue(), "email");
     await page.getByLabel("Tripulante").selectOption({ label: "Name" });

@@ -44,10 +44,7 @@ export function Charset({ report, options }) {
         )}
       </select>
     </label>
-    ${
-      options.charset &&
-      html`<p class="note-text">${texts.checkLetters}<br /><strong>${report?.samples.join(", ")}</strong></p>`
-    }
+    ${options.charset && html`<p class="note-text">${texts.checkLetters}<br /><strong>${report?.samples.join(", ")}</strong></p>`}
   </div>`;
 }
 
