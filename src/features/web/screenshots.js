@@ -164,6 +164,7 @@ const STEPS = {
     const rows = "Name;Mobile;Rango\nJosé Muñoz;+34 600 000 001;Capitán\nMaría Peña;+34 600 000 002;Oficial\n";
     const file = { name: "crew.csv", mimeType: "text/csv", buffer: Buffer.from(rows, "latin1") };
     await page.locator("input[type=file]").setInputFiles(file);
+    await page.getByLabel("Character set").selectOption("windows-1252");
     await page.getByLabel("Rango").selectOption("title");
     await page.getByText("Oficial").waitFor();
   },

@@ -244,6 +244,7 @@ async fn an_old_export_undoes_nothing_a_year_later_on_a_node_with_another_clock(
         let (fast, slow) = (&cluster.nodes[0], &cluster.nodes[1]);
         create(fast, Source::Api).await;
         let file = export(fast, "vcard3").await;
+        let rows = export(fast, "csv").await;
         cluster.sync().await;
         work.apply(slow).await;
         cluster.pause(YEAR).await;
@@ -251,6 +252,7 @@ async fn an_old_export_undoes_nothing_a_year_later_on_a_node_with_another_clock(
         assert_eq!(trash["items"], json!([]), "{work:?}");
         for node in [fast, slow] {
             assert_unchanged(node, &file, &format!("{work:?}")).await;
+            assert_unchanged(node, &rows, &format!("{work:?} as CSV")).await;
         }
         if work == Work::Delete {
             // With another id, the card is that of a new contact.

@@ -264,6 +264,7 @@ fn all_files() -> Vec<(&'static str, String, Vec<u8>)> {
         for entry in fs::read_dir(data.join(directory)).expect("the test data is there") {
             let path = entry.expect("the directory can be read").path();
             let content_type = match path.extension().and_then(|extension| extension.to_str()) {
+                _ if path.ends_with("utf16-without-mark.vcf") => "text/vcard; charset=utf-16be",
                 Some("vcf") => "text/vcard",
                 Some("csv") => "text/csv",
                 _ => continue,

@@ -83,7 +83,7 @@ impl CellType {
             |c: char| c.is_ascii_digit() || "+-.eE".contains(c) || (c == ',' && has_comma);
         let sign = notation.decimal_sign;
         let sign = sign.or(notation.is_export.then_some(DecimalSign::Point));
-        if (!notation.is_export || text.chars().all(is_written))
+        if (!notation.is_export || (text.chars().all(is_written) && !text.ends_with('-')))
             && number::parse(text, sign).is_some_and(|number| number::is_lossless(text, &number))
         {
             Self::Number

@@ -22,6 +22,9 @@ pub(super) fn parse(text: &str, sign: Option<DecimalSign>) -> Option<Number> {
         let with_comma = || parse(text, Some(DecimalSign::Comma)).filter(|_| !text.ends_with(','));
         return parse(text, Some(DecimalSign::Point)).or_else(with_comma);
     };
+    if let Some(amount) = debit(text) {
+        return parse(&format!("-{amount}"), Some(sign));
+    }
     if !text.starts_with(|c: char| c.is_ascii_digit() || "+-−.,".contains(c)) {
         return None;
     }
@@ -44,6 +47,15 @@ pub(super) fn parse(text: &str, sign: Option<DecimalSign>) -> Option<Number> {
         return None;
     }
     parse_plain(&(whole.replace(is_separator, "") + &fraction.replace(decimal, ".")))
+}
+
+/// Accountants write a negative amount as `8,78-` or `(8.78)`.
+fn debit(text: &str) -> Option<&str> {
+    let in_brackets = || text.strip_prefix('(')?.strip_suffix(')');
+    let amount = text.strip_suffix('-').or_else(in_brackets)?;
+    let is_digit = |c: char| c.is_ascii_digit();
+    let is_amount = amount.starts_with(is_digit) && amount.ends_with(is_digit);
+    (is_amount && amount.contains(['.', ','])).then_some(amount)
 }
 
 /// Returns true if `separator` stands between the thousands of `whole`, and nowhere else.
@@ -75,7 +87,7 @@ fn parse_plain(text: &str) -> Option<Number> {
 
 /// Returns true if `number` says all that `text` says.
 pub(super) fn is_lossless(text: &str, number: &Number) -> bool {
-    let unsigned = text.trim_start_matches(['+', '-', '−']);
+    let unsigned = text.trim_start_matches(['+', '-', '−', '(']);
     let has_leading_zero = matches!(unsigned.as_bytes(), [b'0', b'0'..=b'9', ..]);
     let is_phone = text.starts_with('+')
         && !text.contains(['.', ',', 'e', 'E'])
@@ -119,6 +131,9 @@ mod tests {
             ("1'250.5", Some(1250.5), None),
             ("1 250", Some(1250.0), Some(1250.0)),
             ("1,5E+3", None, Some(1500.0)),
+            ("8,78-", None, Some(-8.78)),
+            ("(8.78)", Some(-8.78), None),
+            ("(30)", None, None),
             ("1,2,3", None, None),
             ("1.2.3", None, None),
             ("114 55", None, None),

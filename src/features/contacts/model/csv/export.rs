@@ -2,7 +2,8 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use csv::{Terminator, WriterBuilder};
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, VersionVector};
+use grapevine_util::codec;
 
 use super::formula::guarded;
 use crate::{
@@ -10,17 +11,21 @@ use crate::{
     editing::draft::ContactDraft,
     fields::{
         address_parts::AddressParts,
+        attributes::encode_value,
         element::{ElementDraft, Kind},
     },
     identity::{
         damage::damaged_forms,
         facts::{Facts, FieldId, values},
     },
+    vcard::export_mark::version_of,
 };
 
 /// How many phones, e-mail addresses and web addresses have their own columns. The last columns
 /// hold all further ones.
 const ELEMENTS: usize = 5;
+/// The encoding of the version in the last cell.
+const VERSION_FORMAT: u8 = 1;
 /// How many postal addresses have their own columns.
 const ADDRESSES: usize = 3;
 /// The columns of one address, in the order of vCard's `ADR`.
@@ -105,32 +110,43 @@ pub(super) fn columns_of(field: FieldId, index: usize) -> Vec<String> {
     Vec::new()
 }
 
-/// Returns the cell from which an import can tell what was edited in the row.
-fn exported_facts(id: &str, contact: &ContactDraft) -> String {
+/// Returns the cell from which an import can tell what was edited in the row, and whether the rest
+/// is news.
+fn exported_facts(id: &str, contact: &ContactDraft, version: &VersionVector) -> String {
     let mut facts = Facts::default();
     for (field, index, text) in values(contact) {
         for form in damaged_forms(&text).iter().chain([&text]) {
             facts.insert(field, index, form);
         }
     }
-    // The id comes last, so that a cell that was cut does not count.
+    // The id comes last, so that a list that was cut does not count.
     facts.insert(FieldId::ID, 0, id);
-    format!("{FACTS_PREFIX}{}", URL_SAFE_NO_PAD.encode(facts.as_bytes()))
+    let facts = URL_SAFE_NO_PAD.encode(facts.as_bytes());
+    let version = URL_SAFE_NO_PAD.encode(encode_value(VERSION_FORMAT, version));
+    format!("{FACTS_PREFIX}{facts}.{version}")
 }
 
 /// Reads the cell that [`exported_facts`] made; `None` for any other text.
 pub(super) fn read_exported_facts(cell: &str) -> Option<Facts> {
     let text = cell
-        .strip_prefix(FACTS_PREFIX)
+        .strip_prefix(FACTS_PREFIX)?
+        .split('.')
+        .next()
         .filter(|text| text.len() <= MAX_FACTS_CHARS)?;
     Some(Facts::from_bytes(&URL_SAFE_NO_PAD.decode(text).ok()?))
+}
+
+/// Returns the writes that the contact had. Exports of 0.7.0 do not name them.
+pub(super) fn read_exported_version(cell: &str) -> Option<VersionVector> {
+    let (_, text) = cell.strip_prefix(FACTS_PREFIX)?.split_once('.')?;
+    codec::decode_versioned(VERSION_FORMAT, &URL_SAFE_NO_PAD.decode(text).ok()?).ok()
 }
 
 /// Returns the contact `id` as a line of an export; `None` if `entity` is hidden.
 #[must_use]
 pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
     let contact = read_draft(entity)?;
-    let facts = exported_facts(id, &contact);
+    let facts = exported_facts(id, &contact, &version_of(entity));
     let or_empty = |text: Option<String>| text.unwrap_or_default();
     let mut groups = Vec::from_iter(contact.groups);
     if groups.len() == 1 {

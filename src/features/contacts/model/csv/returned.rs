@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{
     columns::Column,
-    export::{columns_of, read_exported_facts},
+    export::{columns_of, read_exported_facts, read_exported_version},
 };
 use crate::{
     editing::draft::{ContactDraft, check_scalar},
@@ -61,9 +61,9 @@ pub(super) fn complete(
                     .iter()
                     .all(|name| names.contains(name.as_str()))
         });
-        let text = text.to_owned();
         card.identity.set_exported(ExportedFacts {
-            text,
+            text: text.to_owned(),
+            version: read_exported_version(text),
             all,
             removable,
         });

@@ -1,5 +1,6 @@
 //! Short hashes of the values of a card. They tell later which values a file has changed.
 
+use grapevine_crdt::raw::VersionVector;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -166,6 +167,8 @@ impl Facts {
 pub(crate) struct ExportedFacts {
     /// The cell that holds them. Copies of one export have the same text.
     pub(crate) text: String,
+    /// The writes that the contact had.
+    pub(crate) version: Option<VersionVector>,
     pub(crate) all: Facts,
     /// Those whose columns are still in the file. Deleting a column removes no values.
     pub(crate) removable: Facts,

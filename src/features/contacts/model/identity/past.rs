@@ -49,7 +49,12 @@ impl ContactPast {
     /// is that of its partition on this node.
     #[must_use]
     pub fn new(card: &Card, (id, entity): (&str, &Entity), vector: &VersionVector) -> Self {
-        let Some(mark) = card.identity.mark_of(id) else {
+        let row = card.identity.exported.as_ref().and_then(|row| {
+            let version = row.version.clone().filter(|_| card.identity.id == id)?;
+            let facts = row.all.clone();
+            Some(ExportMark { version, facts })
+        });
+        let Some(mark) = card.identity.mark_of(id).or(row.as_ref()) else {
             return Self::default();
         };
         let imported = imported_version(entity);
