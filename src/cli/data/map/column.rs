@@ -111,7 +111,11 @@ impl Column {
     /// A schema may still make a number or a date of any cell, so the readings of each one count.
     fn add_readings(&mut self, text: &str) {
         let example = || text.to_owned();
-        if self.notation.decimal_sign.is_none() && text.contains(['.', ',']) {
+        // One more number such as `12.50` shows nothing new.
+        let is_usual = self.has_decimal_point
+            && !text.contains(',')
+            && text.split_once('.').is_some_and(|(_, rest)| rest.len() < 3);
+        if self.notation.decimal_sign.is_none() && text.contains(['.', ',']) && !is_usual {
             let signs = [DecimalSign::Point, DecimalSign::Comma];
             match signs.map(|sign| number::parse(text, Some(sign))) {
                 [Some(point), Some(comma)] if point != comma => {
@@ -125,7 +129,7 @@ impl Column {
                 _ => {}
             }
         }
-        if self.notation.day_order.is_none() && text.contains(['/', '-']) {
+        if self.notation.day_order.is_none() && matches!(text.find(['/', '-']), Some(1 | 2)) {
             match [DayOrder::Dmy, DayOrder::Mdy].map(|order| date::parse(text, Some(order))) {
                 [Some(one), Some(other)] if one != other => {
                     self.unclear_date.get_or_insert_with(example);

@@ -19,8 +19,16 @@ pub(super) fn parse(text: &str, order: Option<DayOrder>) -> Option<String> {
         return parse(text, Some(DayOrder::Dmy)).or_else(|| parse(text, Some(DayOrder::Mdy)));
     };
     // This is the length of `1.2.2020` up to that of a time with its milliseconds.
-    if !(8..=23).contains(&text.len()) {
+    let has_year = || {
+        text.split(|c: char| !c.is_ascii_digit())
+            .any(|digits| digits.len() == 4)
+    };
+    if !(8..=23).contains(&text.len()) || !has_year() {
         return None;
+    }
+    let iso = format_description!("[year]-[month]-[day]");
+    if text.len() == 10 && Date::parse(text, iso).is_ok() {
+        return Some(text.to_owned());
     }
     let with_time = format_description!(
         version = 2,

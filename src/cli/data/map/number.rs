@@ -37,6 +37,10 @@ pub(super) fn parse(text: &str, sign: Option<DecimalSign>) -> Option<Number> {
     {
         return Some(number);
     }
+    // Dates are common, and would be copied several times below.
+    if text.split(['e', 'E']).next()?.rfind(['-', '/']) > Some(0) {
+        return None;
+    }
     let text = text.replace('−', "-");
     let (whole, fraction) = text.split_at(text.find(decimal).unwrap_or(text.len()));
     let is_separator = |c: char| c == thousands || SPACES_AND_APOSTROPHES.contains(&c);
