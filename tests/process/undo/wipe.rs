@@ -80,7 +80,11 @@ async fn address_book(node: &NodeProcess, contacts: usize) -> (String, Vec<Strin
     let groups = each_card(&client, Method::GET, contacts..contacts + GROUPS, |_| None).await;
     let lines = groups.iter().flat_map(|card| card.lines());
     let lines = lines.filter(|line| line.starts_with("FN") || line.contains("MEMBER"));
-    let export = text_of(&node.url(), &["contacts", "export"]);
+    let export = text_of(&node.url(), &["contacts", "export"]).replace("\r\n ", "");
+    // The mark of an export names the writes of the contact, and a restore is one more.
+    let lines = export.split_inclusive('\n');
+    let lines = lines.filter(|line| !line.starts_with("X-GRAPEVINE-EXPORTED"));
+    let export = lines.collect();
     (export, lines.map(str::to_owned).collect())
 }
 
