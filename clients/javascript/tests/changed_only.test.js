@@ -91,7 +91,9 @@ function type(draft, [path, value]) {
 /** The unfolded lines of the only card in a group. @param {Grapevine} client @param {string} group */
 async function linesOf(client, group) {
   const response = await client.contacts.export({ group });
-  return (await response.text()).replaceAll("\r\n ", "").split("\r\n");
+  const lines = (await response.text()).replaceAll("\r\n ", "").split("\r\n");
+  // The mark of an export has hashes of all values, so each edit changes it.
+  return lines.filter((line) => !line.startsWith("X-GRAPEVINE-EXPORTED:"));
 }
 
 test("an edit of any field of any card contains and changes only that field", async (context) => {

@@ -82,9 +82,8 @@ async fn address_book(node: &NodeProcess, contacts: usize) -> (String, Vec<Strin
     let lines = lines.filter(|line| line.starts_with("FN") || line.contains("MEMBER"));
     let export = text_of(&node.url(), &["contacts", "export"]).replace("\r\n ", "");
     // The mark of an export names the writes of the contact, and a restore is one more.
-    let lines = export.split_inclusive('\n');
-    let lines = lines.filter(|line| !line.starts_with("X-GRAPEVINE-EXPORTED"));
-    let export = lines.collect();
+    let is_content = |line: &&str| !line.starts_with("X-GRAPEVINE-EXPORTED");
+    let export = export.split_inclusive('\n').filter(is_content).collect();
     (export, lines.map(str::to_owned).collect())
 }
 
