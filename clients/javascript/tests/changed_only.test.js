@@ -108,8 +108,12 @@ test("an edit of any field of any card contains and changes only that field", as
   });
   for (const folder of FOLDERS)
     for (const name of (await readdir(folder, { recursive: true })).filter((name) => /\.(vcf|csv)$/.test(name)).sort()) {
+      // These tables have records, and no people.
+      if (name.startsWith("tables")) continue;
       const file = new Blob([await readFile(join(folder, name))]);
-      const imported = colleague.contacts.import(file, { type: name.endsWith(".csv") ? "text/csv" : "text/vcard" });
+      const charset = name.endsWith("utf16-without-mark.vcf") ? "; charset=utf-16be" : "";
+      const type = name.endsWith(".csv") ? "text/csv" : `text/vcard${charset}`;
+      const imported = colleague.contacts.import(file, { type });
       // Foreign folders have files that are broken on purpose.
       await imported.catch((error) => assert(folder === process.env.CARDS, error));
     }

@@ -229,9 +229,9 @@ def assert_all_cards_are_valid(node):
 def test_another_parser_reads_all_cards_after_imports_and_merges(edit_after_merge, node):
     for folder in ("vcards", "reports"):
         for path in sorted((ROOT / "tests/data" / folder).glob("*.vcf")):
-            node.send(
-                "POST", "/v1/contacts/import", path.read_bytes(), {"Content-Type": "text/vcard"}
-            )
+            charset = "; charset=utf-16be" if path.stem == "utf16-without-mark" else ""
+            headers = {"Content-Type": f"text/vcard{charset}"}
+            node.send("POST", "/v1/contacts/import", path.read_bytes(), headers)
     assert len(search(node, "limit=1000")) > 2, "nothing was imported"
     assert_all_cards_are_valid(node)
     for _ in range(2):
