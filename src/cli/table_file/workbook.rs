@@ -118,9 +118,9 @@ fn number_text(number: f64) -> String {
         return format!("{number:e}").replace('e', "e+");
     }
     // A spreadsheet shows 15 digits, so the sum of 0.1 and 0.2 is 0.3.
-    let shown = format!("{number:.14e}").parse().ok();
-    let shown = shown.filter(|_| number.fract() != 0.0);
-    shown.unwrap_or(number).to_string()
+    let rounded = format!("{number:.14e}").parse().ok();
+    let rounded = rounded.filter(|_| number.fract() != 0.0);
+    rounded.unwrap_or(number).to_string()
 }
 
 fn time_text(time: &ExcelDateTime) -> String {

@@ -21,7 +21,7 @@ const MAX_TITLES: usize = 20;
 const MAX_TITLE_CHARS: usize = 80;
 
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct RowPosition {
     /// The number of the row in a spreadsheet.
     pub(super) number: u64,
     /// True if no full row has come since the last empty one.
@@ -100,7 +100,7 @@ impl Shape {
     pub(super) fn for_each_row(
         &self,
         mut buffer: Buffer<'_>,
-        visit: &mut dyn FnMut(Place, &Row<'_>) -> anyhow::Result<()>,
+        visit: &mut dyn FnMut(RowPosition, &Row<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut is_below_gap = false;
         while !buffer.text().is_empty() {
@@ -116,7 +116,7 @@ impl Shape {
             if !is_skipped {
                 let number = buffer.row();
                 visit(
-                    Place {
+                    RowPosition {
                         number,
                         is_below_gap,
                     },
@@ -133,7 +133,7 @@ impl Shape {
     pub(super) fn contents<'a>(
         &self,
         reader: &RecordReader,
-        place: Place,
+        position: RowPosition,
         row: &Row<'a>,
     ) -> anyhow::Result<Vec<(usize, Content<'a>)>> {
         let (cells, columns) = (row.cells.len(), self.header.names.len());
@@ -149,7 +149,8 @@ impl Shape {
             cells >= columns || !row.cells.iter().any(Cell::has_inner_quote),
             "its quotation marks do not pair up"
         );
-        let is_footer = columns > 2 && (cells == 1 || (place.is_below_gap && cells * 2 <= columns));
+        let is_footer =
+            columns > 2 && (cells == 1 || (position.is_below_gap && cells * 2 <= columns));
         ensure!(
             row.width() <= columns && (!is_footer || is_sheet),
             "it has {}, but the header has {columns}",

@@ -12,7 +12,7 @@ use super::{
     key::{KEY_COLUMN, RowId, field_name, from_file},
     reader::{Consumer, RecordReader, Row, Survey},
     schema_types::Schema,
-    shape::{Place, Shape},
+    shape::{RowPosition, Shape},
 };
 
 /// A table whose columns have their types.
@@ -39,11 +39,11 @@ impl Table {
         let mut schemas: Vec<&Schema> = reader.schemas.iter().flatten().collect();
         let mut is_first = true;
         let mut padded_key = None;
-        shape.for_each_row(buffer, &mut |place, row| {
+        shape.for_each_row(buffer, &mut |position, row| {
             if std::mem::take(&mut is_first) {
                 header.check_is_no_record(row)?;
             }
-            let Ok(cells) = shape.contents(reader, place, row) else {
+            let Ok(cells) = shape.contents(reader, position, row) else {
                 return Ok(());
             };
             let id = shape.id(&cells).unwrap_or_default();
@@ -56,7 +56,7 @@ impl Table {
                 schema.prefix.matches(&reader.prefix) || schema.prefix.matches(&key)
             });
             for (index, cell) in &cells {
-                columns[*index].add(place.number, cell);
+                columns[*index].add(position.number, cell);
             }
             Ok(())
         })?;
@@ -112,11 +112,11 @@ impl Table {
 
     pub(super) fn read(&self, reader: &RecordReader, consume: Consumer<'_>) -> anyhow::Result<()> {
         let (_, buffer) = Shape::open(reader, &mut Vec::new())?;
-        self.shape.for_each_row(buffer, &mut |place, row| {
+        self.shape.for_each_row(buffer, &mut |position, row| {
             consume(Row {
-                number: place.number,
+                number: position.number,
                 bytes: row.text.len(),
-                record: self.record(reader, place, row),
+                record: self.record(reader, position, row),
             })
         })
     }
@@ -124,10 +124,10 @@ impl Table {
     fn record(
         &self,
         reader: &RecordReader,
-        place: Place,
+        position: RowPosition,
         row: &grapevine_table::Row<'_>,
     ) -> anyhow::Result<(RowId, Fields)> {
-        let cells = self.shape.contents(reader, place, row)?;
+        let cells = self.shape.contents(reader, position, row)?;
         let id = if let Some(id) = self.shape.id(&cells) {
             RowId::Text(id.to_owned())
         } else {

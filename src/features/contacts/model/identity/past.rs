@@ -31,7 +31,7 @@ use crate::{
 
 const FORMAT: u8 = 1;
 
-/// What a node knows of a contact beyond its cells.
+/// The earlier values of a contact, from an export mark or from its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContactPast {
     /// The mark of the card, if the node has all writes that it names.

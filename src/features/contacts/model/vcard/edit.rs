@@ -46,7 +46,7 @@ pub struct CardOwner {
     pub id: String,
     /// If the card belongs to a contact that was merged into this one: the id of that contact.
     pub merged: Option<String>,
-    /// What the node knows of its earlier values. A row needs that only if the contact is gone.
+    /// Its earlier values. A row needs them only if the contact is gone.
     pub past: ContactPast,
 }
 
