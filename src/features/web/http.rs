@@ -22,24 +22,10 @@ use grapevine_http::{
     problem::Problem,
     request::{ApiResult, Path, conditions},
 };
-use grapevine_javascript::ClientFiles;
 use grapevine_service::Tag;
-use rust_embed::Embed;
 
-/// The files of the folder `page`.
-#[derive(Embed)]
-#[folder = "page/"]
-#[exclude = "*.d.ts"]
-struct PageFiles;
+use crate::files::{self, VERSION, minified};
 
-/// The files of the page of `grapevine dev`.
-#[derive(Embed)]
-#[folder = "playground/"]
-struct PlaygroundFiles;
-
-/// The way from this crate to the modules of the client. The page imports them by their paths in
-/// the repository, so that editors and Node find them. In URLs, `client/` is beside `page/`.
-const CLIENT_IN_REPOSITORY: &str = "../../../clients/javascript/src/";
 const PAGE: &str = "page/index.html";
 const CLIENT: &str = "client/client.js";
 const SERVICE_WORKER: &str = "page/service-worker.js";
@@ -52,25 +38,8 @@ const PLACEHOLDER: &str = "/web/VERSION/";
 /// Stands for the links that let a browser load all modules at once, not one after the other as
 /// they import each other.
 const PRELOADS: &str = "<!-- preloads -->";
-/// The scripts that the page imports on demand, or never.
-const NOT_PRELOADED: [&str; 16] = [
-    "page/texts/",
-    "page/lazy_views/",
-    "page/vendor/qr.js",
-    SERVICE_WORKER,
-    CLIENT,
-    "client/copy/app/",
-    "client/copy/sync/",
-    "client/copy/clocks.js",
-    "client/copy/members.js",
-    "client/copy/own_edits.js",
-    "client/copy/rows.js",
-    "client/react",
-    "client/yjs",
-    "client/copy/storage/interface.js",
-    "client/copy/storage/sqlite",
-    "client/types.js",
-];
+/// The list of all files that the page needs without a network, beside `page/`.
+const FILE_LIST: &str = "files.json";
 
 /// Scripts and styles come from this node alone, and nothing runs that is written in the HTML. The
 /// page may ask other nodes, to go on when this one fails. `blob:` and `data:` are for photos,
@@ -117,18 +86,16 @@ async fn versioned_file(
 
 /// Answers with a file, of the version `requested` if there is one.
 fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResult {
-    let file = match name.split_once('/') {
-        Some(("page", name)) => PageFiles::get(name),
-        Some(("playground", name)) => PlaygroundFiles::get(name),
-        Some(("client", name)) => ClientFiles::get(name),
-        _ => None,
+    let file = match name {
+        FILE_LIST => Some(Cow::Borrowed(OFFLINE_FILES.as_bytes())),
+        _ => files::get(name),
     };
     let file = file.ok_or_else(|| Problem::not_found(format!("the page has no file {name}")))?;
     let version = VERSION.as_str();
     let is_code = media_type(name) == SCRIPT || media_type(name) == STYLES;
-    let plain = match file.data {
+    let plain = match file {
         data if name == PAGE => {
-            let html = String::from_utf8_lossy(&data).replace(PRELOADS, &preloads());
+            let html = String::from_utf8_lossy(&data).replace(PRELOADS, &PRELOAD_LINKS);
             html.replace(PLACEHOLDER, &format!("{FOLDER}{version}/"))
                 .into()
         }
@@ -138,9 +105,7 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
             .into(),
         // The comments of libraries name their licenses.
         data if is_code && !name.starts_with("page/vendor/") => {
-            minified(&String::from_utf8_lossy(&data))
-                .replace(CLIENT_IN_REPOSITORY, "client/")
-                .into()
+            minified(&String::from_utf8_lossy(&data)).into()
         }
         Cow::Borrowed(data) => Bytes::from_static(data),
         Cow::Owned(data) => data.into(),
@@ -166,41 +131,15 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
     Ok(response)
 }
 
-/// Removes indentation, type annotations and the text of comment lines. Browsers load less, and
-/// report errors with the line numbers of the source.
-fn minified(code: &str) -> String {
-    let mut output = String::new();
-    let mut is_in_block = false;
-    for text in code.lines().map(str::trim) {
-        is_in_block |= text == "/**";
-        let is_short_comment = text.starts_with("/*") && text.find("*/") == Some(text.len() - 2);
-        if !(is_in_block || is_short_comment || text.starts_with("// ")) {
-            let mut rest = text;
-            while let Some((before, annotation)) = rest.split_once("/** @")
-                && let Some((_, after)) = annotation.split_once("*/ ")
-            {
-                output.push_str(before);
-                rest = after;
-            }
-            output.push_str(rest);
-        }
-        output.push('\n');
-        is_in_block &= !text.ends_with("*/");
-    }
-    output
-}
+/// The links for the modules that the first paint needs.
+static PRELOAD_LINKS: LazyLock<String> = LazyLock::new(|| {
+    let link = |name| format!("<link rel=\"modulepreload\" href=\".{PLACEHOLDER}{name}\" />");
+    files::first_modules().into_iter().map(link).collect()
+});
 
-/// Returns the links for the modules that every visit needs.
-fn preloads() -> String {
-    let page = PageFiles::iter().map(|name| format!("page/{name}"));
-    let client = ClientFiles::iter().map(|name| format!("client/{name}"));
-    page.chain(client)
-        .filter(|name| media_type(name) == SCRIPT)
-        .filter(|name| !NOT_PRELOADED.iter().any(|prefix| name.starts_with(prefix)))
-        .map(|name| format!("<link rel=\"modulepreload\" href=\".{PLACEHOLDER}{name}\" />"))
-        .collect::<Vec<_>>()
-        .concat()
-}
+/// The content of [`FILE_LIST`]. The names are ours, and need no escapes.
+static OFFLINE_FILES: LazyLock<String> =
+    LazyLock::new(|| format!("{:?}", Vec::from_iter(files::offline_files())));
 
 const STYLES: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -210,6 +149,7 @@ fn media_type(name: &str) -> HeaderValue {
         Some("html") => "text/html; charset=utf-8",
         Some("js") => SCRIPT,
         Some("css") => STYLES,
+        Some("json") => "application/json",
         Some("svg") => "image/svg+xml",
         Some("webmanifest") => "application/manifest+json",
         _ => "text/plain; charset=utf-8",
@@ -228,17 +168,4 @@ fn compressed(plain: &Bytes) -> Bytes {
     let file = done.entry(*blake3::hash(plain).as_bytes());
     let file = file.or_insert_with(|| compress().expect("writing to memory does not fail"));
     file.clone()
-}
-
-/// A text that changes with any of the files.
-static VERSION: LazyLock<String> = LazyLock::new(hash_files);
-
-fn hash_files() -> String {
-    let mut hasher = blake3::Hasher::new();
-    let page = PageFiles::iter().filter_map(|name| PageFiles::get(&name));
-    let client = ClientFiles::iter().filter_map(|name| ClientFiles::get(&name));
-    for file in page.chain(client) {
-        hasher.update(&file.metadata.sha256_hash());
-    }
-    hasher.finalize().to_hex()[..16].to_owned()
 }

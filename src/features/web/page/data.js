@@ -9,6 +9,7 @@ import { SyncedStore } from "../../../../clients/javascript/src/copy/synced_stor
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { Grapevine } from "../../../../clients/javascript/src/grapevine.js";
 import { safeUrl, sleep } from "../../../../clients/javascript/src/util.js";
+import { searchContacts } from "./contact_search.js";
 import { language, t } from "./texts.js";
 
 /** @typedef {import("../../../../clients/javascript/src/client.js").Contact} Contact */
@@ -26,7 +27,6 @@ const ENTITY_WAIT_MS = 300;
 export const LIST_WAIT_MS = 1_500;
 /** The maximum wait of a form for the result of its edit. A later result is shown as a message. */
 export const EDIT_WAIT_MS = 3_000;
-const sorter = new Intl.Collator(language);
 
 /** The path under which a proxy serves the node, such as `/gv`; usually empty. */
 export const PATH = location.pathname.replace(/\/+$/, "");
@@ -403,51 +403,13 @@ export function listContacts({ q, group }, cursor) {
   return cursor ? fromNode() : read("contacts", fromNode, () => searchCopy({ q, group }), LIST_WAIT_MS);
 }
 
-/** @param {{ q: string, group: string }} query @returns {Promise<Page<Contact>>} */
-async function searchCopy({ q, group }) {
-  const words = plain(q).split(" ").filter(Boolean);
-  const digits = /^[+\d\s()./-]+$/.test(q) && q.replace(/\D/g, "").replace(/^0+/, "");
-  const items = (await contactsInCopy()).filter(({ contact, text }) => {
-    const hasWords = words.every((word) => text.includes(WITHOUT_SPACES.test(word) ? word : ` ${word}`));
-    const isFound = hasWords || (digits && contact.phones.some(({ number }) => number.replace(/\D/g, "").includes(digits)));
-    return isFound && (!group || contact.groups.includes(group));
-  });
-  return { items: items.map(({ contact }) => contact), next: null };
-}
-
-/** @type {Promise<{ contact: Contact, text: string }[]> | undefined} */
+/** The contacts of the copy, until they change. @type {Promise<Contact[]> | undefined} */
 let everyone;
 
-/** The contacts of the copy by name, each with the words by which it is found. */
-function contactsInCopy() {
-  everyone ??= /** @type {SyncedStore} */ (copy).list("contacts").then((all) => {
-    const found = all.map(({ value }) => ({ contact: /** @type {Contact} */ (value), text: searched(value) }));
-    return found.sort((one, other) => sorter.compare(one.contact.name, other.contact.name));
-  });
-  return everyone;
-}
-
-/** @param {Contact} contact */
-function searched(contact) {
-  const { name, nickname, organization, department, title, address, addresses, groups, emails, phones } = contact;
-  const places = addresses.flatMap(({ locality, region, country }) => [locality, region, country]);
-  const texts = [name, nickname, organization, department, title, address, ...places, ...groups];
-  const digits = phones.map(({ number }) => number.replace(/\D/g, ""));
-  return ` ${plain([...texts, ...emails.map(({ address }) => address), ...digits].join(" "))}`;
-}
-
-/** Scripts without spaces between words: a match can begin at any character. */
-const WITHOUT_SPACES = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}\p{sc=Thai}\p{sc=Lao}\p{sc=Khmer}\p{sc=Myanmar}]/u;
-/** @type {Record<string, string>} */
-const LETTERS = { đ: "d", ð: "d", ø: "o", ł: "l", ß: "ss", æ: "ae", œ: "oe", þ: "th", ı: "i" };
-
-/** Removes accents, case and punctuation, as the nodes do for a search. @param {string} text */
-function plain(text) {
-  const letters = text.normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase();
-  return letters
-    .replace(/[đðøłßæœþı]/g, (letter) => LETTERS[letter])
-    .replace(/[^\p{L}\p{N}]+/gu, " ")
-    .trim();
+/** @param {{ q: string, group: string }} query @returns {Promise<Page<Contact>>} */
+async function searchCopy(query) {
+  everyone ??= /** @type {SyncedStore} */ (copy).list("contacts").then((all) => all.map(({ value }) => value));
+  return { items: searchContacts(await everyone, query), next: null };
 }
 
 /**

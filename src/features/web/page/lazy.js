@@ -7,9 +7,6 @@ import { useEffect } from "./vendor/hooks.js";
 /** The longest wait for `preload`, and the period at which a view without its module looks for a network. */
 const [PRELOAD_MS, RETRY_MS] = [30_000, 2_000];
 
-/** The paths of the views that are loaded on demand. @type {string[]} */
-export const lazyModules = [];
-
 const pathOf = (/** @type {string} */ name) => new URL(`lazy_views/${name}.js`, import.meta.url).pathname;
 
 /** Loads views before they are opened. Never rejects. @param {string[]} names */
@@ -20,7 +17,6 @@ export function preload(...names) {
 /** Returns a view that loads its module when it is opened. @param {string} name */
 export function lazy(name) {
   const pathname = pathOf(name);
-  lazyModules.push(pathname);
   return (/** @type {object} */ properties) => {
     const { data, error } = useData(() => import(pathname), [], { isLive: false });
     if (data) return html`<${data.default} ...${properties} />`;
