@@ -164,6 +164,13 @@ export function List({ rows, height, label, header, selected, idOf, open, checke
 
   /** The row that a range begins with. */
   const anchor = useRef(-1);
+  // Another search or order has other rows, so the old positions mean nothing.
+  useLayoutEffect(() => {
+    anchor.current = -1;
+    setActive(-1);
+    box.current?.scrollTo({ top: 0 });
+    measure();
+  }, [rows]);
   const toggle = (/** @type {number} */ index, /** @type {boolean} */ isRange) => {
     const start = isRange && anchor.current >= 0 ? anchor.current : index;
     const items = Array.from({ length: Math.abs(index - start) + 1 }, (_, step) => rows.at(Math.min(index, start) + step));

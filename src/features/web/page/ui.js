@@ -1,13 +1,15 @@
 // The parts that every view is made of.
 
-import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { sleep, throttle } from "../../../../clients/javascript/src/util.js";
 import { changes, hasOldCopy, mayWrite, outbox, viewOf } from "./data.js";
+import { attempt, describe } from "./errors.js";
+import "./input.js";
 import { formatAgo, formatTime, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
 import { h } from "./vendor/preact.js";
 
+export { describe };
 export const html = htm.bind(h);
 
 /** Changes that arrive within this time lead to one new reading. */
@@ -91,14 +93,6 @@ export function Ago({ at }) {
 /** The name of a collection, as the page has it. @param {string} collection */
 export function nameOfCollection(collection) {
   return t.nav[/** @type {"contacts"} */ (viewOf(collection))] ?? collection;
-}
-
-/** Says what went wrong, and what it means. @param {unknown} error */
-export function describe(error) {
-  if (!(error instanceof GrapevineError)) return String(/** @type {any} */ (error)?.message ?? error);
-  if (error.mayHaveHappened) return t.errors.inDoubt;
-  const texts = /** @type {Record<string, string>} */ (/** @type {unknown} */ (t.errors));
-  return texts[error.kind] ?? error.message;
 }
 
 /** @param {{ error: unknown }} properties */
@@ -193,16 +187,22 @@ export function useLatest(target, event, read) {
 /** The state of the copy or of its outbox, always the current one. */
 export const useCopyState = () => useLatest(changes, "state", () => outbox?.state);
 
-/** Runs an action of the person. Returns what runs it, whether it runs, and its error. */
+/** Runs an action of the person. `run` ignores a call while its action runs, and never rejects. */
 export function useAction() {
   const [state, setState] = useState(/** @type {{ isRunning: boolean, error?: unknown }} */ ({ isRunning: false }));
+  // The state changes only with the next rendering, and a second call can come before that.
+  const isBusy = useRef(false);
   const run = async (/** @type {() => Promise<unknown>} */ act) => {
+    if (isBusy.current) return;
+    isBusy.current = true;
     setState({ isRunning: true });
     try {
-      await act();
+      await attempt(act);
       setState({ isRunning: false });
     } catch (error) {
       setState({ isRunning: false, error });
+    } finally {
+      isBusy.current = false;
     }
   };
   return { run, ...state };
@@ -273,20 +273,25 @@ export function Overlay() {
     if (hasOldCopy) notify(t.state.oldCopy);
   }, []);
   useEffect(() => {
-    if (confirmation) dialog.current?.showModal();
+    if (!confirmation) return;
+    dialog.current?.showModal();
+    // A question that another one replaces is declined. Otherwise its action would never end.
+    return () => confirmation.resolve(false);
   }, [confirmation]);
   const closeDialog = (/** @type {boolean} */ yes) => {
+    // This returns the focus to the element that had it.
+    dialog.current?.close();
     confirmation.resolve(yes);
     setConfirmation(undefined);
   };
   const act = () => {
     setToast(undefined);
-    toast.action.act();
+    attempt(async () => toast.action.act()).catch((error) => notify(describe(error)));
   };
   return html`
     ${
       confirmation &&
-      html`<dialog ref=${dialog} aria-labelledby="question" onCancel=${() => closeDialog(false)}>
+      html`<dialog ref=${dialog} key=${confirmation} aria-labelledby="question" onCancel=${() => closeDialog(false)}>
         <h2 id="question">${confirmation.question}</h2>
         ${confirmation.help && html`<p>${confirmation.help}</p>`}
         <div class="actions">
