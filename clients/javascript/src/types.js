@@ -239,9 +239,16 @@
 /** @typedef {import("./copy/storage/interface.js").CopyStorage} CopyStorage */
 /** @typedef {import("./copy/storage/interface.js").SqliteDriver} SqliteDriver */
 /**
+ * @typedef {object} Identity A node's description of a token, as `tokens.own()` returns it.
+ * @property {string} name
+ * @property {{ role: string, collection: string | null, prefix: string | null, key: string | null }[]} rights
+ */
+/**
  * @typedef {object} CopyOptions
  * @property {string} [name] Tabs with the same name and user share a copy.
  * @property {CopyStorage} [storage] The default is IndexedDB. Elsewhere, use `sqliteStorage`.
+ * @property {Identity} [identity] The user of the client's present token, if the application knows
+ *   it. The copy then opens without asking a node.
  * @property {string[]} [collections] The default is all but topics.
  * @property {string | string[]} [prefix] Copies only the keys that begin with one of these.
  * @property {Record<string, Where>} [where] Under each prefix, copies only the maps that match.

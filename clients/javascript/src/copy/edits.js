@@ -116,7 +116,7 @@ export async function editIds(meta) {
  * name this copy. So a node knows that the person had seen the earlier edits.
  * @param {string} [last]
  */
-function nextEditId(last) {
+export function nextEditId(last) {
   const [high, low] = last ? [] : [uuid(), uuid()].map((random) => random.slice(24));
   const copy =
     last?.slice(0, 24) ??

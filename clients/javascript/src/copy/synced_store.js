@@ -1,12 +1,13 @@
 // One database that follows the cluster. It knows no users: see `app/local_copy.js`.
 
-import { sleep, uuid } from "../util.js";
-import { editsOf, FORMAT } from "./database.js";
+import { sleep } from "../util.js";
+import { editsOf } from "./database.js";
 import { checkEdit } from "./edits.js";
 import { changesOf, isMerged, setAsideChanges } from "./queue.js";
 import { readEntities } from "./reads.js";
 import { COLLECTIONS, FULL_ACCESS, scopesOf } from "./scopes.js";
 import { initialState, POLLED, readState } from "./state.js";
+import { discardAll, enqueue, rowWriter } from "./sync/index.js";
 import { Synchronizer } from "./synchronizer.js";
 import { pathsOf } from "./versions.js";
 
@@ -18,7 +19,7 @@ import { pathsOf } from "./versions.js";
 /** @import { PendingChange, ReadValue, Refusal } from "../types.js" */
 
 /** @typedef {{ tables: string[], run: (tables: Tables) => unknown }} SideWrite More writes in the transaction of an edit. */
-/** @typedef {CopyOptions & { loadSync: import("./synchronizer.js").LoadSync, filter?: CopyFilter,
+/** @typedef {CopyOptions & { filter?: CopyFilter,
  * createFolders?: (context: FolderContext) => Folders }} StoreOptions */
 
 /** Maximum number of edits that wait or were refused. None is dropped: new ones are refused. */
@@ -35,7 +36,6 @@ export class SyncedStore extends EventTarget {
   #scopes;
   #access;
   #maxEditBytes;
-  #loadSync;
   #synchronizer;
   /** Ends the synchronization. */
   #stopping = new AbortController();
@@ -49,7 +49,6 @@ export class SyncedStore extends EventTarget {
     super();
     this.#database = database;
     this.#maxEditBytes = options.maxEditBytes ?? MAX_EDIT_BYTES;
-    this.#loadSync = options.loadSync;
     this.#collections = options.collections ?? COLLECTIONS;
     this.#access = access;
     this.filter = options.filter;
@@ -72,7 +71,6 @@ export class SyncedStore extends EventTarget {
       scopes: this.#scopes,
       access,
       folders: this.folders,
-      loadSync: this.#loadSync,
       maxEditBytes: this.#maxEditBytes,
       downloadAfter: options.downloadAfter,
       getState: () => this.state,
@@ -147,30 +145,6 @@ export class SyncedStore extends EventTarget {
     this.#database.close();
   }
 
-  async clear() {
-    this.stop();
-    await this.#database.write(
-      ["entities", "meta", "counts"],
-      async ({ entities, meta, counts }) => {
-        entities.clear();
-        // With another series of ids, later edits would conflict with those that wait.
-        const lastEdit = await meta.get("lastEdit");
-        meta.clear();
-        if (lastEdit) meta.put(lastEdit, "lastEdit");
-        meta.put(FORMAT, "format");
-        meta.put(uuid(), "cleared");
-        counts.clear();
-      },
-    );
-    await this.#changed();
-  }
-
-  /** Deletes the copy, with all edits that wait. */
-  async delete() {
-    this.close();
-    await this.#database.delete();
-  }
-
   /** @template {string} C @param {C} collection @param {string} key */
   async get(collection, key) {
     return (await this.read(collection, [key])).at(0)?.value;
@@ -218,7 +192,6 @@ export class SyncedStore extends EventTarget {
     if (given.length === 0) return;
     if (this.state.waiting + this.state.refused + given.length > MAX_UNSENT_EDITS)
       throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
-    const { enqueue } = await this.#loadSync();
     const names = ["entities", "edits", "meta", "setAside", ...(sideWrite?.tables ?? [])];
     const growth = await this.#database.write(names, async (tables) => {
       await sideWrite?.run(tables);
@@ -250,20 +223,24 @@ export class SyncedStore extends EventTarget {
 
   /** @param {string} collection @param {string} key @param {unknown} value */
   async keep(collection, key, value) {
-    if (!this.state.partial.includes(collection)) return;
-    const { rowWriter } = await this.#loadSync();
-    if (this.#stopping.signal.aborted) return;
+    if (!this.state.partial.includes(collection) || this.#stopping.signal.aborted) return;
     await this.#database.write(["entities", "meta"], async (tables) => {
       const putRow = await rowWriter(tables);
       putRow({ collection, key, value: /** @type {Row["value"]} */ (value) });
     });
   }
 
-  /** Returns all work that no node shows. @returns {Promise<PendingChange[]>} */
-  pending() {
+  /**
+   * Returns the work that no node shows: all of it, or that of one entity.
+   * @param {{ collection: string, key: string }} [id]
+   * @returns {Promise<PendingChange[]>}
+   */
+  pending(id) {
+    const isNamed = (/** @type {PendingChange} */ { collection, key }) =>
+      !id || (id.collection === collection && id.key === key);
     return this.#database.read(["edits", "setAside"], async ({ edits, setAside }) => [
-      ...changesOf(await edits.list()),
-      ...setAsideChanges(await setAside.list()),
+      ...changesOf(await (id ? editsOf(edits, id) : edits.list())),
+      ...setAsideChanges(await setAside.list()).filter(isNamed),
     ]);
   }
 
@@ -289,12 +266,7 @@ export class SyncedStore extends EventTarget {
 
   /** Discards all pending changes. */
   discardAll() {
-    return this.changeQueue(async ({ edits, setAside }) => {
-      const discarded = await edits.list();
-      edits.clear();
-      setAside.clear();
-      return discarded;
-    });
+    return this.changeQueue(discardAll);
   }
 
   sync() {

@@ -4,13 +4,13 @@ import { GrapevineError } from "../error.js";
 import { throwIfAborted } from "../platform.js";
 import { sleep } from "../util.js";
 import { POLLED } from "./state.js";
+import { download, Uploader } from "./sync/index.js";
 import { runSyncLoop } from "./sync_loop.js";
 
 /** @import { CopyChange, CopyState } from "../types.js" */
 /** @import { Access, Scope } from "./scopes.js" */
 /** @import { EditResult } from "./sync/results.js" */
 
-/** @typedef {() => Promise<typeof import("./sync/index.js")>} LoadSync */
 /**
  * @typedef {object} SyncContext
  * @property {import("../grapevine.js").Grapevine} client
@@ -19,7 +19,6 @@ import { runSyncLoop } from "./sync_loop.js";
  * @property {Scope[]} scopes
  * @property {Access} access
  * @property {import("./app/folders.js").Folders} [folders]
- * @property {LoadSync} loadSync
  * @property {number} maxEditBytes
  * @property {Promise<unknown>} [downloadAfter]
  * @property {() => CopyState} getState
@@ -32,7 +31,7 @@ import { runSyncLoop } from "./sync_loop.js";
 export class Synchronizer {
   #context;
   #downloadAfter;
-  /** @type {import("./sync/upload.js").Uploader | undefined} */
+  /** @type {Uploader | undefined} */
   uploader;
   /** @type {Promise<void> | undefined} */
   #running;
@@ -118,7 +117,6 @@ export class Synchronizer {
   async #exchange() {
     const { client, database, signal, scopes, folders, getState, onSent } = this.#context;
     throwIfAborted(signal);
-    const { download, Uploader } = await this.#context.loadSync();
     this.uploader ??= new Uploader(client, database, signal, this.#context.maxEditBytes);
     const { uploader } = this;
     await this.#context.access.verify();

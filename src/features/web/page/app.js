@@ -1,6 +1,6 @@
 // The frame of the page: the parts to choose from, the state of the connection, and the chosen part.
 import { ConflictCount } from "./counts.js";
-import { changes, copy, DATA, EDIT_WAIT_MS, isUnreachable, keepsCopy, mayOpen, readStatus, signedOut } from "./data.js";
+import { changes, copyError, DATA, EDIT_WAIT_MS, isUnreachable, keepsCopy, mayOpen, readStatus, signedOut } from "./data.js";
 import { lazy } from "./lazy.js";
 import { t } from "./texts.js";
 import { describe, Failure, go, html, Icon, link, notify, Overlay, useCopyState, useData, useLatest, useRoute } from "./ui.js";
@@ -79,11 +79,16 @@ function Frame() {
       </div>
     </nav>
     <main id="content" tabindex="-1">
-      ${keepsCopy && !copy && html`<${Failure} error=${t.errors.storage} />`}
+      <${CopyFailure} />
       <${View} key=${name} route=${rest} status=${status} />
     </main>
     ${name !== "transfer" && html`<${DropTarget} />`}
   `;
+}
+
+function CopyFailure() {
+  const error = /** @type {{ kind?: string } | undefined} */ (useLatest(changes, "state", () => keepsCopy && copyError));
+  return html`<${Failure} error=${error && (error.kind === "old-copy" ? t.state.oldCopy : t.errors.storage)} />`;
 }
 
 /** Says in words whether a node can be reached, and what waits. @param {{ node?: string, isLost: boolean }} properties */
@@ -110,10 +115,10 @@ function useLateResults() {
     const isLate = (/** @type {{ edit: { at: string } }} */ { edit }) => Date.now() - Date.parse(edit.at) > EDIT_WAIT_MS;
     const listen = (/** @type {string} */ name, /** @type {(count: number) => void} */ tell) => {
       const count = (/** @type {any} */ { detail }) => detail.some(isLate) && tell(detail.length);
-      copy?.addEventListener(name, count, { signal: closing.signal });
+      changes.addEventListener(name, count, { signal: closing.signal });
     };
-    listen("merged", (count) => notify(t.offline.merged(count)));
-    listen("refused", (count) => notify(t.state.failed(count), { label: t.offline.show, act: () => go("offline") }));
+    listen("editsMerged", (count) => notify(t.offline.merged(count)));
+    listen("editsRefused", (count) => notify(t.state.failed(count), { label: t.offline.show, act: () => go("offline") }));
     return () => closing.abort();
   }, []);
 }

@@ -45,7 +45,7 @@ function liveCount(count) {
 
 /** The number of contacts and the groups, from a node or from the copy. A token for only some contacts gets none. */
 export const useSummary = liveCount(async () => {
-  const fromCopy = async (/** @type {import("../../../../clients/javascript/src/copy/synced_store.js").SyncedStore} */ copy) => {
+  const fromCopy = async (/** @type {import("../../../../clients/javascript/src/client.js").LocalCopy} */ copy) => {
     const contacts = await copy.list("contacts");
     const names = contacts.flatMap(({ value }) => value.groups);
     const groups = [...Map.groupBy(names, (name) => name)].map(([name, { length }]) => ({ name, contacts: length }));

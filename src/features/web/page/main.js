@@ -1,7 +1,8 @@
 // Starts the page.
 import { App } from "./app.js";
-import { grapevine, open } from "./data.js";
-import { lazy, loadSync, preload } from "./lazy.js";
+import { preload } from "./data/modules.js";
+import { grapevine, start } from "./data.js";
+import { lazy } from "./lazy.js";
 import { language, t } from "./texts.js";
 import { html, notify } from "./ui.js";
 import { render } from "./vendor/preact.js";
@@ -15,7 +16,7 @@ if (view === "setup") {
   history.replaceState(null, "", "#/setup");
   render(html`<${Setup} token=${token} />`, document.body);
 } else {
-  await open(loadSync);
+  start();
   render(html`<${App} />`, document.body);
   preload("page_cache");
 }

@@ -1,6 +1,5 @@
 // Protects what a person has typed and not saved: leaving asks first, and the end of access keeps it as a draft in the copy.
-import { changes, copy, signedOut } from "./data.js";
-import { loadSync } from "./lazy.js";
+import { changes, saveDraft, signedOut } from "./data.js";
 import { t } from "./texts.js";
 import { ask } from "./ui.js";
 import { useLayoutEffect, useRef } from "./vendor/hooks.js";
@@ -45,7 +44,6 @@ changes.addEventListener("refused", (event) => unsaved().length > 0 && event.pre
 
 changes.addEventListener("access", () => {
   if (!signedOut) return;
-  for (const { edit, read } of unsaved())
-    if (edit) loadSync().then(({ saveDraft }) => copy?.changeQueue((tables) => saveDraft(tables, edit, read)));
+  for (const { edit, read } of unsaved()) if (edit) saveDraft(edit, read);
   forms.clear();
 });

@@ -8,8 +8,9 @@ import { openDatabase, setKeyOf } from "../database.js";
 import { FULL_ACCESS } from "../scopes.js";
 import { indexedDbStorage } from "../storage/indexed_db.js";
 
-/** @typedef {{ role: string, collection: string | null, prefix: string | null, key: string | null }} Right */
-/** @typedef {{ name: string, rights: Right[] }} Identity A node's description of a token. */
+/** @import { Identity } from "../../types.js" */
+
+/** @typedef {Identity["rights"][number]} Right */
 /** @typedef {{ id: string, rights?: Right[] }} KnownToken */
 /** @typedef {{ database: string, user?: string, tokens: KnownToken[] }} Account */
 /** @typedef {{ database: string, rights?: Right[] }} Assignment */
@@ -138,8 +139,8 @@ export function assignDatabase(name, token, identity, storage = indexedDbStorage
  * @param {string} token
  * @param {Identity} identity
  */
-export async function findDatabase(name, token, identity) {
-  return (await chooseDatabase(name, token, identity, indexedDbStorage, false))?.database;
+export async function findDatabase(name, token, identity, storage = indexedDbStorage) {
+  return (await chooseDatabase(name, token, identity, storage, false))?.database;
 }
 
 /**

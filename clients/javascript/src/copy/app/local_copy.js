@@ -1,7 +1,6 @@
 // A copy of the data on the device, for reads and edits without a network.
 //
-// This folder has the parts for applications: users, typed records and live queries. The web page
-// uses only `SyncedStore` and `accounts.js`, because it reloads for each user.
+// This folder has the parts for applications: users, typed records and live queries.
 
 import { checkPlatform } from "../../platform.js";
 import { checkOptions } from "../../util.js";
@@ -80,6 +79,11 @@ export class LocalCopy extends EventTarget {
    */
   get userSegment() {
     return this.#session.userSegment;
+  }
+
+  /** Names the copy of the current user for a `StoredCopy`. It is undefined without a user. */
+  get id() {
+    return this.#session.database;
   }
 
   /** For other entries of this package. @internal */
@@ -205,13 +209,14 @@ export class LocalCopy extends EventTarget {
   }
 
   /**
-   * Returns the entities whose keys start with `prefix`, by key, with the edits that wait.
+   * Returns entities by key, with the edits that wait.
    * @template {string} C
    * @param {C} collection
+   * @param {string | string[]} [keys] The prefix of their keys, or the keys.
    */
-  async list(collection, prefix = "") {
+  async list(collection, keys = "") {
     const store = await this.#session.ready;
-    const entities = await store.list(collection, prefix);
+    const entities = await store.read(collection, keys);
     return entities.filter(({ key }) => !store.folders?.isList(collection, key));
   }
 
@@ -246,9 +251,12 @@ export class LocalCopy extends EventTarget {
     return (await this.#session.ready).keep(collection, key, value);
   }
 
-  /** Returns all work that no node shows: the changes that wait, were refused or are set aside. */
-  async pending() {
-    return (await this.#session.ready).pending();
+  /**
+   * Returns the work that no node shows: the changes that wait, were refused or are set aside.
+   * @param {{ collection: string, key: string }} [entity] Without it, those of all entities.
+   */
+  async pending(entity) {
+    return (await this.#session.ready).pending(entity);
   }
 
   /**

@@ -11,7 +11,6 @@ import { openDatabase } from "../database.js";
 import { checkEdit } from "../edits.js";
 import { isSame } from "../merge_patch.js";
 import { persistUnsentWork } from "../persistence.js";
-import * as sync from "../sync/index.js";
 import { SyncedStore } from "../synced_store.js";
 import {
   ALL_RIGHTS,
@@ -23,17 +22,17 @@ import {
   userSegment,
 } from "./accounts.js";
 import { CopyFilter } from "./copy_filter.js";
-import { FileStore } from "./files/file_store.js";
 import { Files } from "./files/files.js";
 import { Folders } from "./folders.js";
 import { checkOwnPrefix, FollowList } from "./follow_list.js";
 import { removeForbidden } from "./rights.js";
 import { clearedError, guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
+import { StoredCopy } from "./stored_copy.js";
 
 /** @import { Grapevine } from "../../grapevine.js" */
-/** @import { CopyChange, CopyOptions } from "../../types.js" */
+/** @import { CopyChange, CopyOptions, Identity } from "../../types.js" */
 /** @import { Database } from "../database.js" */
-/** @import { Assignment, Identity } from "./accounts.js" */
+/** @import { Assignment } from "./accounts.js" */
 /** @import { FolderContext } from "./folders.js" */
 
 /**
@@ -93,11 +92,11 @@ export class Session {
     this.client = client;
     const filter = new CopyFilter(options.where);
     checkOwnPrefix(options.keepFollowedIn);
-    this.#options = { ...options, filter, loadSync: async () => sync };
+    this.#options = { ...options, filter };
     this.#target = target;
     /** @type {Files} */
     this.files = new Files(this, options);
-    this.ready = this.#open(client.token, false);
+    this.ready = this.#open(client.token, false, options.identity);
     const { signal } = this.#closing;
     const onSameToken = () => this.#awaitsToken && !this.#isFollowing && this.#onToken();
     client.tokenChanges.addEventListener("change", () => this.#onToken(), { signal });
@@ -151,17 +150,7 @@ export class Session {
     await this.#reopen(false, async () => {
       if (!this.#signIn) return;
       this.#signIn.mark = null;
-      removal = openDatabase(this.#signIn.database, this.#options.storage).then((database) => {
-        const store = new SyncedStore(this.client, database, this.#options);
-        const clearFiles = async () => {
-          if (action !== "clear") return;
-          await new FileStore(database).removeCached(() => true);
-          database.broadcast();
-        };
-        return store[action]()
-          .then(clearFiles)
-          .finally(() => store.close());
-      });
+      removal = new StoredCopy(this.#signIn.database, this.#options)[action]();
       // The user must leave the screen even if the disk fails.
       await removal.catch(() => {});
     });
@@ -303,13 +292,17 @@ export class Session {
     return this.ready;
   }
 
-  /** @param {string} token @param {boolean} isFollower */
-  async #open(token, isFollower) {
+  /**
+   * @param {string} token
+   * @param {boolean} isFollower
+   * @param {Identity} [assumed] It chooses the database. A node must still confirm the rights.
+   */
+  async #open(token, isFollower, assumed) {
     const { name = "grapevine", storage } = this.#options;
     /** @type {Identity | null | undefined} */
     let identity;
     const isCleared = this.#isCleared;
-    let assignment = isCleared ? undefined : await assignDatabase(name, token, identity, storage);
+    let assignment = isCleared ? undefined : await assignDatabase(name, token, assumed, storage);
     if (!assignment && token && !isCleared) {
       // `verify` asks again, and reports the error.
       const timeout = AbortSignal.timeout(IDENTIFY_TIMEOUT_MS);

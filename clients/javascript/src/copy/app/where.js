@@ -81,3 +81,13 @@ export function matches(conditions, record) {
     OPERATORS[operator](valueAt(record, path), value),
   );
 }
+
+/**
+ * Returns a function that tells if a record passes a filter, as in a query.
+ * @param {unknown} where
+ * @returns {(record: unknown) => boolean}
+ */
+export function matcher(where) {
+  const conditions = parseWhere(where);
+  return (record) => matches(conditions, record);
+}

@@ -32,6 +32,14 @@ export async function discard(tables, change, allowed = []) {
   return edits;
 }
 
+/** Drops all changes. Returns the edits that were on records. @param {Tables} tables */
+export async function discardAll({ edits, setAside }) {
+  const discarded = await edits.list();
+  edits.clear();
+  setAside.clear();
+  return discarded;
+}
+
 /** @param {Tables} tables @param {PendingChange} change */
 export async function retry(tables, change) {
   if (change.state === "set_aside") return enqueueSetAside(tables, change);

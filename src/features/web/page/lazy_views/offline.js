@@ -1,6 +1,4 @@
 // Work without a network: whether it is possible here, what waits, and what was refused.
-import { editedMember, isRemoval } from "../../../../../clients/javascript/src/copy/edits.js";
-import { retry } from "../../../../../clients/javascript/src/copy/sync/pending.js";
 import { formatJson } from "../../../../../clients/javascript/src/util.js";
 import { changes, chooseCopy, describeRefusal, grapevine, isAdmin, isCopyChosen, keepsCopy, mayWrite, outbox } from "../data.js";
 import { t } from "../texts/views.js";
@@ -74,7 +72,7 @@ function KeepCopy() {
 
 /** @param {PendingChange[]} changes */
 async function sendAgain(changes) {
-  for (const change of changes) await outbox?.changeQueue((tables) => retry(tables, change));
+  for (const change of changes) await outbox?.retry(change);
 }
 
 /** @param {{ change: PendingChange }} properties */
@@ -126,10 +124,12 @@ function rowsOf({ collection, contact, fields: whole = {}, patch = whole }) {
 /** Shows all of an edit, so that a person can copy it. @param {{ edit: PendingEdit }} properties */
 function What({ edit }) {
   const { key, contact, name, by, text, at } = edit;
-  const member = edit.collection === "sets" ? editedMember(edit) : undefined;
+  /** @type {{ add?: unknown[], remove?: unknown[] }} */
+  const { add = [], remove = [] } = (edit.collection === "sets" && edit.patch) || {};
+  const [member] = [...add, ...remove];
   return html`<p class="what">
       <strong>${contact?.name ?? name ?? key}</strong> ${by && `${by < 0 ? "−" : "+"}${Math.abs(by)}`}
-      ${isRemoval(edit) && t.common.delete} ${member !== undefined && html`<${Value} value=${member} />`}
+      ${(edit.op === "delete" || remove.length > 0) && t.common.delete} ${member !== undefined && html`<${Value} value=${member} />`}
       <span class="muted"><${Ago} at=${at} /></span>
     </p>
     ${text !== undefined && html`<textarea class="mono" readonly rows="4" aria-label=${t.keys.value} value=${text}></textarea>`}

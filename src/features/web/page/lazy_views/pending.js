@@ -1,7 +1,4 @@
 // The state of a record that has a change which no node has stored.
-import { discard } from "../../../../../clients/javascript/src/copy/sync/pending.js";
-// A form must be able to save, even if the network ends right after it has loaded.
-import "../../../../../clients/javascript/src/copy/sync/index.js";
 import { describeRefusal, outbox } from "../data.js";
 import { t } from "../texts/views.js";
 import { ask, html } from "../ui.js";
@@ -19,7 +16,7 @@ export function Pending({ change, children }) {
 export function Discard({ change }) {
   const confirm = async () => {
     if (await ask(t.offline.confirmDiscard(1), { help: t.offline.confirmDiscardHelp, yes: t.common.discard }))
-      await outbox?.changeQueue((tables) => discard(tables, change));
+      await outbox?.discard(change);
   };
   return html`<button type="button" onClick=${confirm}>${t.common.discard}</button>`;
 }

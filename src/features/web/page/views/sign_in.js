@@ -1,19 +1,19 @@
 // Asks for an access token, if the cluster needs one.
-import { outbox, signIn } from "../data.js";
+import { countUnsent, lastCopy, signIn } from "../data.js";
 import { t } from "../texts.js";
-import { ask, Failure, html, useAction, useCopyState } from "../ui.js";
+import { ask, Failure, html, useAction, useData } from "../ui.js";
 import { useEffect } from "../vendor/hooks.js";
 
 /** @param {{ isWrong: boolean }} properties */
 export function SignIn({ isWrong }) {
   const { run, isRunning, error } = useAction();
-  const state = useCopyState();
-  const unsent = state ? state.waiting + state.refused + state.setAside : 0;
+  const { data: unsent = 0, reload } = useData(async () => countUnsent(await (await lastCopy()).unsent()), []);
   // A cluster without tokens may have this address now.
   useEffect(() => void signIn("").catch(() => {}), []);
   const discard = async () => {
-    if (await ask(t.offline.confirmDiscard(unsent), { help: t.offline.confirmDiscardHelp, yes: t.common.discard }))
-      await outbox?.discardAll();
+    if (!(await ask(t.offline.confirmDiscard(unsent), { help: t.offline.confirmDiscardHelp, yes: t.common.discard }))) return;
+    await (await lastCopy()).discardEdits();
+    reload();
   };
   const isRefused = error ? /** @type {{ status?: number }} */ (error).status === 401 : isWrong;
   const submit = (/** @type {SubmitEvent} */ event) => {

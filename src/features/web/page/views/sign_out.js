@@ -1,11 +1,11 @@
 // The button that signs out.
-import { grapevine, outbox, signOut } from "../data.js";
+import { countUnsent, grapevine, outbox, signOut } from "../data.js";
 import { t } from "../texts.js";
 import { ask, html } from "../ui.js";
 
 export function SignOut() {
   const leave = async () => {
-    const help = t.signIn.confirmSignOutHelp(outbox ? outbox.state.waiting + outbox.state.refused + outbox.state.setAside : 0);
+    const help = t.signIn.confirmSignOutHelp(countUnsent(outbox?.state));
     if (await ask(t.signIn.confirmSignOut, { help, yes: t.signIn.signOut })) await signOut();
   };
   return grapevine.token ? html`<button type="button" class="link" onClick=${leave}>${t.signIn.signOut}</button>` : null;

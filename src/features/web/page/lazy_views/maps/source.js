@@ -67,7 +67,7 @@ export function useRecords(query, where, schemas, rules) {
         : await requestPage({ ...selection, ...paging });
       return withRefused("maps", page, cursor, ({ key, fields }) => key.startsWith(prefix) && matches(parseWhere(where), fields));
     };
-    /** @type {(copy: import("../../../../../../clients/javascript/src/copy/synced_store.js").SyncedStore) => Promise<Page>} */
+    /** @type {(copy: import("../../../../../../clients/javascript/src/client.js").LocalCopy) => Promise<Page>} */
     const fromCopy = async (copy) => {
       const conditions = parseWhere(where);
       const records = (await copy.list("maps", prefix)).map(({ value, pending }) => ({ ...value, pending }));
