@@ -39,7 +39,7 @@ let opening = Promise.resolve();
 /** Tells a tab without a copy about changes. @type {{ close: () => void } | undefined} */
 let subscription;
 
-export const loadClient = () => import("../../../../../clients/javascript/src/client.js");
+export const loadClient = () => import("../lazy_views/client.js");
 const emitState = () => changes.dispatchEvent(new Event("state"));
 
 /** @param {Pick<CopyState, "waiting" | "refused" | "setAside">} [state] */
