@@ -3,7 +3,7 @@
 // An admin's token opens all data. So the page keeps no copy for it, unless the person chooses one. The device may still have
 // unsent edits of that user. A copy without collections, the *outbox*, sends them.
 import { preload, reloadWhenServed } from "./modules.js";
-import { changes, emitChange, grapevine, scoped } from "./node.js";
+import { changes, emitChange, grapevine, scoped, storedToken } from "./node.js";
 import { identity } from "./rights.js";
 
 /** @import { CopyOptions, CopyState, Edit, LocalCopy, ReadValue, StoredCopy } from "../../../../../clients/javascript/src/client.js" */
@@ -108,8 +108,8 @@ export function openCopy() {
     [copy, copyId, copyError] = [opened, opened.id, undefined];
     let { isOnline } = opened.state;
     opened.addEventListener("state", () => {
-      // Another tab has cleared the copy. If that was a sign-out, this tab learns it from `localStorage`.
-      if (opened === copy && !opened.id) openCopy();
+      // A tab that was late for an earlier sign-out has cleared the copy, but the user has signed in again since.
+      if (opened === copy && !opened.id && grapevine.token === storedToken()) openCopy();
       if (isOnline !== opened.state.isOnline) emitChange();
       ({ isOnline } = opened.state);
     });

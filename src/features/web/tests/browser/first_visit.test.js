@@ -59,3 +59,14 @@ test("a view that the network did not deliver says so, and opens when the networ
   await page.getByRole("link", { name: "Edit" }).waitFor({ timeout: 30_000 });
   await context.close();
 });
+
+test("the page lists and searches on its node before the copy has loaded", async () => {
+  const { page, context } = await visit(browser, "about:blank", { serviceWorkers: "block" });
+  await page.route("**/client/copy/**", () => {});
+  await page.goto(url);
+  await page.getByRole("option", { name: "Eva Haas" }).waitFor();
+  await page.getByRole("searchbox").fill("nobody");
+  await page.getByRole("option").waitFor({ state: "detached" });
+  assert.equal(await page.getByRole("alert").count(), 0);
+  await context.close();
+});

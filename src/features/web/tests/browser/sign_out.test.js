@@ -173,3 +173,17 @@ test("the module that synchronizes is cached with its imports", async () => {
   await page.evaluate(`import("${new URL("../client/copy/sync/index.js", `${url}/${main}`)}").then(() => {})`);
   await context.close();
 });
+
+test("a sign-out in one tab keeps the text of a form in another", async (t) => {
+  const { token } = await tokenFor("cy");
+  const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
+  t.after(() => context.close());
+  await signIn(page, token);
+  await page.getByLabel("Note").fill("in the first tab");
+  await signOut(await context.newPage());
+  await assertSignedOut(page);
+  await page.getByText("This browser keeps 1 edit").waitFor();
+  await signIn(page, token);
+  await page.locator(".nav").getByText("1 edit was not saved").click();
+  await page.getByText("in the first tab").waitFor();
+});
