@@ -113,3 +113,18 @@ fn hash_files() -> String {
     }
     hasher.finalize().to_hex()[..16].to_owned()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_paint_needs_no_copy_and_work_offline_needs_no_other_framework() {
+        let (first, offline) = (first_modules(), offline_files());
+        assert!(first.contains("client/grapevine.js") && first.contains("page/vendor/preact.js"));
+        let is_lazy = |name: &&String| name.contains("/copy/") || name.contains("/lazy_views/");
+        assert_eq!(first.iter().find(is_lazy), None);
+        assert!(offline.is_superset(&first) && offline.contains("client/copy/sync/upload.js"));
+        assert!(!offline.contains("client/react.js"));
+    }
+}
