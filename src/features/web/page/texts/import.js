@@ -76,6 +76,7 @@ const en = {
   noName: "No name",
   more: (/** @type {number} */ n) => `and ${formatNumber(n)} more`,
   ignoredColumns: "Columns that were not used",
+  unclearDate: "The order of day and month is unclear. Under “Columns”, choose day first or month first.",
   strayLines: "Lines that belong to no card and are left out",
   checking: (/** @type {number} */ n) => `Checking… ${n ? formatNumber(n) : ""}`,
   submit: (/** @type {number} */ n) => `Import ${t.contacts.count(n)}`,
@@ -97,6 +98,7 @@ const en = {
   undoHelp:
     "The new contacts go to the trash, unless somebody has edited them since. Contacts that existed before the import stay as they are now.",
   undoing: (/** @type {string} */ name) => `Undoing the import of ${name}`,
+  notUndone: (/** @type {string} */ name) => `The undo of ${name} did not finish`,
   undone: (/** @type {string} */ name) => `The import of ${name} was undone`,
   deleted: "moved to the trash",
   kept: "Kept, because of later edits",
@@ -178,6 +180,7 @@ const vi = {
   noName: "Không có tên",
   more: (n) => `và ${formatNumber(n)} mục khác`,
   ignoredColumns: "Các cột không được dùng",
+  unclearDate: "Không rõ ngày hay tháng đứng trước. Trong phần các cột, hãy chọn ngày trước hoặc tháng trước.",
   strayLines: "Số dòng không thuộc thẻ nào và bị bỏ qua",
   checking: (n) => `Đang kiểm tra… ${n ? formatNumber(n) : ""}`,
   submit: (n) => `Nhập ${t.contacts.count(n)}`,
@@ -199,6 +202,7 @@ const vi = {
   undoHelp:
     "Các liên hệ mới được chuyển vào thùng rác, trừ khi đã có người sửa sau đó. Các liên hệ đã có trước lần nhập được giữ nguyên như hiện tại.",
   undoing: (name) => `Đang hoàn tác lần nhập ${name}`,
+  notUndone: (name) => `Chưa hoàn tác xong lần nhập ${name}`,
   undone: (name) => `Đã hoàn tác lần nhập ${name}`,
   deleted: "đã vào thùng rác",
   kept: "Được giữ lại, vì đã được sửa sau đó",

@@ -5,6 +5,17 @@ const partitions = (/** @type {number} */ n) => (n === 1 ? "1 partition" : `${n}
 
 export default {
   ...first,
+  common: {
+    ...first.common,
+    copyByHand: "The text is selected. Copy it with the menu or the keyboard.",
+  },
+  problems: {
+    twoDates: (/** @type {string} */ one, /** @type {string} */ other) =>
+      `The birthday can be two dates. Write ${one} or ${other}.`,
+    tooLong: (/** @type {string} */ label, /** @type {number} */ max) => `“${label}” has more than ${max} characters.`,
+    tooMany: (/** @type {string} */ label, /** @type {number} */ max) => `“${label}” has more than ${max} entries.`,
+    control: (/** @type {string} */ label) => `“${label}” has an invisible character, such as a tab. Type the text again.`,
+  },
   contacts: {
     ...first.contacts,
     deleted: (/** @type {string} */ name) => `${name} was deleted`,
@@ -21,6 +32,9 @@ export default {
     setPhoto: "Choose a photo",
     confirmDeleteHelp: "You can undo this in the trash.",
     removePhoto: "Remove the photo",
+    confirmRemovePhoto: (/** @type {string} */ name) => `Remove the photo of ${name}?`,
+    removePhotoHelp: "You can undo this in the history, until the contact changes again.",
+    savedInPart: "Saved. What you have typed since is not saved yet.",
     noImage: "This file is not an image that the browser can read.",
     renameTitle: "Rename the group",
     renameHelp: "All members stay in the group. Connected phones get the new name too.",
@@ -73,8 +87,9 @@ export default {
     region: "Region",
     country: "Country",
     birthday: "Birthday",
-    birthdayHelp: "1815-12-10, or --12-10 without the year",
-    birthdayWrong: "The birthday is not a date. Write year, month and day, as in 1990-04-25, or --04-25 without the year.",
+    birthdayHelp: "10 Dec 1815, 1815-12-10, or --12-10 without the year",
+    birthdayWrong: "The birthday is not a date. Write it as 25 April 1990 or 1990-04-25, or as --04-25 without the year.",
+    noBirthday: "No birthday",
     note: "Note",
     photo: "Photo",
     label: "Label",
@@ -95,6 +110,9 @@ export default {
     emptyHelp: "A node remembers the last 20 changes of a contact, for 30 days.",
     undo: "Undo this change",
     undone: "The change was undone",
+    redo: "Redo the change",
+    redone: "The change is back",
+    outdated: "The contact has changed meanwhile, so nothing was undone. Check the newest change.",
     by: (/** @type {string | null | undefined} */ author, /** @type {string | null | undefined} */ node) =>
       [author && `by ${author}`, node && `on ${node}`].filter(Boolean).join(" "),
   },
@@ -109,6 +127,7 @@ export default {
     keep: "Keep this one",
     deleted: "deleted",
     settled: "Settled",
+    notLoaded: "This contact has conflicts, which cannot be shown now.",
   },
   selection: {
     ...first.selection,
@@ -122,6 +141,8 @@ export default {
     removed: (/** @type {number} */ n, /** @type {string} */ group) => `Removed ${contacts(n)} from ${group}`,
     confirmDelete: (/** @type {number} */ n) => `Delete ${contacts(n)}?`,
     deleted: (/** @type {number} */ n) => `Deleted ${contacts(n)}`,
+    hidden: (/** @type {number} */ n) => `The search hides ${contacts(n)} of your selection, which will not be deleted.`,
+    allHidden: "The search hides all selected contacts. Clear it to delete them.",
     skipped: (/** @type {number} */ n) => `Skipped ${contacts(n)} that changed meanwhile or cannot take this edit.`,
   },
   duplicates: {
@@ -195,6 +216,7 @@ export default {
     vcard4: "vCard 4",
     csv: "CSV (spreadsheets)",
     help: "All contacts. A vCard file also has their photos.",
+    interrupted: "The connection was lost, so no file was saved. Try again.",
   },
   counters: {
     add: "New counter",
@@ -260,6 +282,7 @@ export default {
   cluster: {
     agree: (/** @type {number} */ n) => (n === 1 ? "This node is alone." : `All ${n} nodes have the same data.`),
     late: (/** @type {number} */ n) => (n === 1 ? "One node is behind." : `${n} nodes are behind.`),
+    outdated: "The current state is unknown. This is the last one that the page has read.",
     inTransit: "All nodes are running, and exchange writes.",
     hub: "hub",
     leaf: "leaf",
@@ -400,7 +423,13 @@ export default {
     days: "Expires after days",
     secret: "Copy the token now. It is not shown again.",
     revoke: "Revoke",
-    confirmRevoke: (/** @type {string} */ name) => `Revoke the token ${name}?`,
+    confirmRevoke: (/** @type {string} */ name) => `Revoke the token “${name}”?`,
     confirmRevokeHelp: "Programs that use it are refused at once.",
+    revokeOwn: "You are signed in with this token, so you will be signed out.",
+    lastAdmin:
+      "This is the last valid admin token. Create another one first. Otherwise you must stop a node and run “grapevine token new --role admin --data DIR” to get one.",
+    own: "yours",
+    suspended: "suspended",
+    expired: "expired",
   },
 };

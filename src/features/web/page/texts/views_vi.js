@@ -4,6 +4,16 @@ import first, { contacts } from "./vi.js";
 /** @type {typeof import("./views_en.js").default} */
 export default {
   ...first,
+  common: {
+    ...first.common,
+    copyByHand: "Đã chọn văn bản. Hãy sao chép bằng trình đơn hoặc bàn phím.",
+  },
+  problems: {
+    twoDates: (one, other) => `Ngày sinh có thể hiểu theo hai cách. Hãy viết ${one} hoặc ${other}.`,
+    tooLong: (label, max) => `“${label}” dài hơn ${max} ký tự.`,
+    tooMany: (label, max) => `“${label}” có hơn ${max} mục.`,
+    control: (label) => `“${label}” có ký tự vô hình, ví dụ dấu tab. Hãy gõ lại nội dung.`,
+  },
   contacts: {
     ...first.contacts,
     deleted: (name) => `Đã xóa ${name}`,
@@ -20,6 +30,9 @@ export default {
     setPhoto: "Chọn ảnh",
     confirmDeleteHelp: "Bạn có thể khôi phục từ thùng rác.",
     removePhoto: "Gỡ ảnh",
+    confirmRemovePhoto: (name) => `Gỡ ảnh của ${name}?`,
+    removePhotoHelp: "Bạn có thể hoàn tác trong lịch sử, cho đến khi liên hệ thay đổi lần nữa.",
+    savedInPart: "Đã lưu. Phần bạn gõ sau đó chưa được lưu.",
     noImage: "Trình duyệt không đọc được tệp này như một hình ảnh.",
     renameTitle: "Đổi tên nhóm",
     renameHelp: "Mọi thành viên vẫn ở trong nhóm. Các điện thoại đã kết nối cũng nhận tên mới.",
@@ -73,8 +86,9 @@ export default {
     region: "Vùng",
     country: "Quốc gia",
     birthday: "Ngày sinh",
-    birthdayHelp: "1815-12-10, hoặc --12-10 nếu không có năm",
-    birthdayWrong: "Ngày sinh không hợp lệ. Hãy viết năm, tháng, ngày, ví dụ 1990-04-25, hoặc --04-25 nếu không có năm.",
+    birthdayHelp: "25/4/1990, 1990-04-25, hoặc --04-25 nếu không có năm",
+    birthdayWrong: "Ngày sinh không hợp lệ. Hãy viết như 25/4/1990 hoặc 1990-04-25, hoặc --04-25 nếu không có năm.",
+    noBirthday: "Không có ngày sinh",
     note: "Ghi chú",
     photo: "Ảnh",
     label: "Nhãn",
@@ -95,6 +109,9 @@ export default {
     emptyHelp: "Mỗi nút nhớ 20 thay đổi gần nhất của một liên hệ, trong 30 ngày.",
     undo: "Hoàn tác thay đổi này",
     undone: "Đã hoàn tác thay đổi",
+    redo: "Làm lại thay đổi",
+    redone: "Đã làm lại thay đổi",
+    outdated: "Liên hệ vừa thay đổi, nên chưa có gì được hoàn tác. Hãy xem thay đổi mới nhất.",
     by: (author, node) => [author && `bởi ${author}`, node && `trên ${node}`].filter(Boolean).join(" "),
   },
   conflicts: {
@@ -108,6 +125,7 @@ export default {
     keep: "Giữ giá trị này",
     deleted: "đã xóa",
     settled: "Đã giải quyết",
+    notLoaded: "Liên hệ này có xung đột, nhưng hiện chưa xem được.",
   },
   selection: {
     ...first.selection,
@@ -121,6 +139,8 @@ export default {
     removed: (n, group) => `Đã gỡ ${contacts(n)} khỏi ${group}`,
     confirmDelete: (n) => `Xóa ${contacts(n)}?`,
     deleted: (n) => `Đã xóa ${contacts(n)}`,
+    hidden: (n) => `Tìm kiếm đang ẩn ${contacts(n)} đã chọn. Các liên hệ bị ẩn sẽ không bị xóa.`,
+    allHidden: "Tìm kiếm đang ẩn mọi liên hệ đã chọn. Hãy bỏ tìm kiếm để xóa chúng.",
     skipped: (n) => `Đã bỏ qua ${contacts(n)} vừa bị sửa hoặc không nhận được thay đổi này.`,
   },
   duplicates: {
@@ -188,6 +208,7 @@ export default {
     },
   },
   export: {
+    interrupted: "Mất kết nối, nên chưa có tệp nào được lưu. Hãy thử lại.",
     vcard3: "vCard 3 (hầu hết các chương trình)",
     vcard4: "vCard 4",
     csv: "CSV (bảng tính)",
@@ -257,6 +278,7 @@ export default {
   cluster: {
     agree: (n) => (n === 1 ? "Nút này đang chạy một mình." : `Cả ${n} nút đều có cùng dữ liệu.`),
     late: (n) => `${n} nút đang bị chậm.`,
+    outdated: "Không rõ trạng thái hiện tại. Đây là trạng thái cuối cùng mà trang đọc được.",
     inTransit: "Mọi nút đều đang chạy và trao đổi các thay đổi.",
     hub: "trung tâm",
     leaf: "nút lá",
@@ -396,7 +418,13 @@ export default {
     days: "Hết hạn sau số ngày",
     secret: "Hãy sao chép mã ngay. Mã sẽ không hiện lại.",
     revoke: "Thu hồi",
-    confirmRevoke: (name) => `Thu hồi mã ${name}?`,
+    confirmRevoke: (name) => `Thu hồi mã “${name}”?`,
     confirmRevokeHelp: "Các chương trình dùng mã này sẽ bị từ chối ngay.",
+    revokeOwn: "Bạn đang đăng nhập bằng mã này, nên bạn sẽ bị đăng xuất.",
+    lastAdmin:
+      "Đây là mã quản trị còn hiệu lực cuối cùng. Hãy tạo mã khác trước. Nếu không, bạn phải dừng một nút và chạy “grapevine token new --role admin --data DIR” để có mã mới.",
+    own: "của bạn",
+    suspended: "bị tạm ngưng",
+    expired: "đã hết hạn",
   },
 };

@@ -47,6 +47,11 @@ export function Contacts({ route }) {
       return next;
     });
   const close = () => setSelection(undefined);
+  const beginSelection = () => {
+    check([], true);
+    // The button goes away, and the keys for selecting are those of the list.
+    /** @type {HTMLElement | null} */ (document.querySelector(".book .list"))?.focus();
+  };
   const Tool = TOOLS[/** @type {keyof typeof TOOLS} */ (kind)];
   const isChosen = Boolean(Tool) || kind === "new" || kind === "id";
   const back = group ? link("contacts", "group", group) : link("contacts");
@@ -78,10 +83,10 @@ export function Contacts({ route }) {
           selection
             ? html`<${Selection} ...${{ selection, query: { q, group }, check, close }} />`
             : html`<${Count} ...${{ rows, q, group }} />
-              ${Boolean(rows?.length) && html`<button type="button" class="link" onClick=${() => check([], true)}>${t.selection.select}</button>`}`
+              ${Boolean(rows?.length) && html`<button type="button" class="link" onClick=${beginSelection}>${t.selection.select}</button>`}`
         }
       </div>
-      ${rows && html`<${Failure} error=${rows.error} />`}
+      ${rows && html`<${Failure} error=${withSearchName(rows.error)} />`}
       ${rows?.length === 0 && !rows.error && rows.isDone && html`<${NoRows} isSearch=${Boolean(q || group)} />`}
       ${
         rows &&
@@ -101,19 +106,25 @@ export function Contacts({ route }) {
     </section>
     <section class="detail">
       ${isChosen && html`<a class="back" href=${back}><${Icon} name="back" />${group || t.nav.contacts}</a>`}
-      ${Tool && html`<${Tool} route=${route} group=${group} />`} ${kind === "new" && html`<${ContactForm} />`}
+      ${Tool && html`<${Tool} key=${route.join("/")} route=${route} group=${group} />`} ${kind === "new" && html`<${ContactForm} />`}
       ${kind === "id" && html`<${ContactView} key=${id} id=${id} part=${part} back=${back} />`}
       ${!isChosen && html`<${Empty} title=${t.contacts.choose} help=${t.contacts.chooseHelp} />`}
     </section>
   </div>`;
 }
 
-/** Says what the list shows, and how many. @param {{ rows?: { length: number, isDone: boolean }, q: string, group: string }} properties */
+/** A node refuses a search that is too long, and does not name the field. @param {any} error */
+function withSearchName(error) {
+  return error?.field === "q" ? `“${t.contacts.search}” ${error.message}` : error;
+}
+
+/** Says what the list shows, and how many. @param {{ rows?: { length: number, isDone: boolean, error?: unknown }, q: string, group: string }} properties */
 function Count({ rows, q, group }) {
   const summary = useSummary();
   const total = group ? summary?.groups.find(({ name }) => name === group)?.contacts : summary?.contacts;
   const isCounted = !rows?.isDone && !q && total !== undefined && !summary?.more;
-  const size = rows && (isCounted ? t.contacts.count(total) : t.contacts[rows.isDone ? "count" : "atLeast"](rows.length));
+  const isKnown = rows && !(rows.error && rows.length === 0);
+  const size = isKnown && (isCounted ? t.contacts.count(total) : t.contacts[rows.isDone ? "count" : "atLeast"](rows.length));
   return html`<p class="grow list-count">${size}</p>
     ${group && html`<a href=${link("contacts")}>${t.contacts.showAll}</a>`}`;
 }

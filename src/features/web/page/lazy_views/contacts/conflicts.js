@@ -2,7 +2,7 @@
 import { grapevine, mayWrite } from "../../data.js";
 import { t } from "../../texts/views.js";
 import { formatBirthday, formatLabel, formatSize } from "../../texts.js";
-import { Ago, Empty, Failure, html, link, notify, useAction, useData } from "../../ui.js";
+import { Ago, describe, Empty, Failure, html, link, notify, useAction, useData } from "../../ui.js";
 import { addressLines } from "./contact_details.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Conflict} Conflict */
@@ -17,7 +17,8 @@ async function firstConflicts() {
 /** The conflicts of all contacts. */
 export default function Conflicts() {
   const { data, error, reload } = useData(firstConflicts, []);
-  const isEmpty = data?.items.length === 0;
+  // After an error, the data is old.
+  const isEmpty = !error && data?.items.length === 0;
   return html`<h2>${t.conflicts.title}</h2>
     <${Failure} error=${error} />
     ${isEmpty ? html`<${Empty} title=${t.conflicts.empty} help=${t.conflicts.emptyHelp} />` : html`<p class="muted">${t.conflicts.help}</p>`}
@@ -27,12 +28,12 @@ export default function Conflicts() {
 
 /** The conflicts of one contact. @param {{ id: string, changed: () => void }} properties */
 export function ContactConflicts({ id, changed }) {
-  const { data, reload } = useData(() => grapevine.contacts.conflicts(id), [id]);
+  const { data, error, reload } = useData(() => grapevine.contacts.conflicts(id), [id]);
   const settled = () => {
     reload();
     changed();
   };
-  if (!data?.items.length) return null;
+  if (!data?.items.length) return error ? html`<p class="note">${t.conflicts.notLoaded} ${describe(error)}</p>` : null;
   return html`<section class="conflicts" aria-label=${t.conflicts.title}>
     <p>${t.conflicts.help}</p>
     ${data.items.map((conflict) => html`<${OfContact} key=${conflict.id} conflict=${conflict} changed=${settled} />`)}

@@ -6,7 +6,9 @@ import { Ago, ask, deleteOpenItem, describe, Empty, Failure, go, html, link, not
 import { Pending } from "../pending.js";
 import { ContactConflicts } from "./conflicts.js";
 import { Details, occupation } from "./contact_details.js";
+import { draftOf } from "./contact_draft.js";
 import { Photo } from "./contact_photo.js";
+import { readFieldError } from "./field_error.js";
 
 const ContactForm = lazy("contacts/contact_form");
 const History = lazy("contacts/history");
@@ -16,7 +18,7 @@ export default function ContactView({ id, part, back }) {
   // The form must stay if somebody deletes the contact meanwhile.
   const isLive = part !== "edit";
   const { data, error, isLoaded, reload } = useData(() => readContact(id), [id, isLive], { isLive });
-  const { run, error: failure } = useAction();
+  const { run, isRunning, error: failure } = useAction();
   if (!isLoaded) return null;
   if (error && !data) return html`<${Failure} error=${error} />`;
   if (!data) {
@@ -42,13 +44,14 @@ export default function ContactView({ id, part, back }) {
     const undo = () => grapevine.contacts.restore(id).then(() => go("contacts", "id", id));
     notify(t.contacts.deleted(contact.name), copy?.state.isOnline !== false ? { label: t.common.undo, act: undo } : undefined);
   };
+  const wrongField = change?.refusal && readFieldError(change.refusal.reason, draftOf(contact));
   const tab = (/** @type {string} */ name, /** @type {string} */ text) =>
     html`<a href=${link("contacts", "id", id, ...(name ? [name] : []))} aria-current=${part === name ? "page" : undefined}
       >${text}</a
     >`;
   return html`<article class="contact">
     <header class="contact-head">
-      <${Photo} contact=${contact} run=${run} changed=${reload} />
+      <${Photo} contact=${contact} run=${run} isRunning=${isRunning} changed=${reload} />
       <div class="grow">
         <h2>${contact.name}</h2>
         <p>${occupation(contact)}</p>
@@ -57,12 +60,12 @@ export default function ContactView({ id, part, back }) {
         mayWrite &&
         html`<div class="actions">
           <a class="button" href=${link("contacts", "id", id, "edit")}>${t.common.edit}</a>
-          <button type="button" class="danger" onClick=${() => run(remove)}>${t.common.delete}</button>
+          <button type="button" class="danger" aria-disabled=${isRunning} onClick=${() => run(remove)}>${t.common.delete}</button>
         </div>`
       }
     </header>
     <${Failure} error=${failure} />
-    <${Pending} change=${change} />
+    <${Pending} change=${change}>${wrongField && `${t.offline.rejected} ${wrongField.message}`}</${Pending}>
     ${contact.revived && html`<p class="note">${t.contacts.revived}</p>`}
     ${contact.conflicts > 0 && html`<${ContactConflicts} id=${id} changed=${reload} />`}
     <nav class="tabs" aria-label=${contact.name}>${tab("", t.contacts.details)} ${tab("history", t.contacts.history)}</nav>

@@ -59,8 +59,7 @@ export function patchOf(contact, draft) {
   for (const [list, parts] of Object.entries(ENTRY_PARTS)) {
     const old = new Map(before[list].map((/** @type {Draft} */ entry) => [entry.id, entry]));
     const changes = new Map([...old.keys()].map((id) => [id, /** @type {object | null} */ (null)]));
-    for (const entry of draft[list]) {
-      if (!parts.some((part) => entry[part].trim())) continue;
+    for (const entry of filledEntries(draft, list)) {
       const changed = changedTexts(old.get(entry.id), entry, ["label", ...parts]);
       if (Object.keys(changed).length > 0) changes.set(entry.id, changed);
       else changes.delete(entry.id);
@@ -84,9 +83,7 @@ export function contactOf(draft) {
   return { ...contact, groups: draft.groups };
 }
 
-/** True if a text is empty or a day: `1815-12-10`, or `--12-10`. Without a network, no node can say so. @param {string} text */
-export function isBirthday(text) {
-  // February 29 needs a leap year.
-  const day = text.trim().replace(/^--/, "2000-");
-  return !day || (/^\d{4}-\d\d-\d\d$/.test(day) && new Date(day).toJSON()?.slice(0, 10) === day);
+/** Returns the entries of a list that the form saves. @param {Draft} draft @param {string} list @returns {Draft[]} */
+export function filledEntries(draft, list) {
+  return draft[list].filter((/** @type {Draft} */ entry) => ENTRY_PARTS[list].some((part) => entry[part].trim()));
 }

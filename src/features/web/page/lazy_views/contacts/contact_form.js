@@ -3,14 +3,21 @@ import { applyEdits } from "../../../../../../clients/javascript/src/copy/edits.
 import { uuid } from "../../../../../../clients/javascript/src/util.js";
 import { describeRefusal, edit } from "../../data.js";
 import { t } from "../../texts/views.js";
-import { Failure, go, html, IconButton, link, useAction } from "../../ui.js";
+import { formatBirthday } from "../../texts.js";
+import { describe, Failure, go, html, link, notify, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useRef, useState } from "../../vendor/hooks.js";
-import { contactOf, draftOf, ENTRY_PARTS, entryDraft, isBirthday, NAME_PARTS, patchOf } from "./contact_draft.js";
+import { useFieldError } from "../form_fields.js";
+import { useCurrent } from "../use_current.js";
+import { readBirthday } from "./birthday.js";
+import { contactOf, draftOf, NAME_PARTS, patchOf } from "./contact_draft.js";
+import { Entries, Field, Groups, withNewGroup } from "./contact_fields.js";
+import { readFieldError } from "./field_error.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Contact} Contact */
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Refusal} Refusal */
 /** @typedef {import("./contact_draft.js").Draft} Draft */
+/** @typedef {import("../form_fields.js").FieldError} FieldError */
 
 const LINES = ["nickname", "organization", "department", "title"];
 const LISTS = [
@@ -20,9 +27,6 @@ const LISTS = [
   { list: "addresses", add: t.fields.addAddress },
 ];
 
-/** @param {string} name */
-const labelOf = (name) => t.fields[/** @type {"name"} */ (name)];
-
 /** @param {{ contact?: Contact, refusal?: Refusal }} properties */
 export default function ContactForm({ contact: latest, refusal }) {
   // Somebody else may edit the contact meanwhile. The edit is the difference from what this form has read, or last saved.
@@ -30,56 +34,76 @@ export default function ContactForm({ contact: latest, refusal }) {
   const [initial] = useState(() => draftOf(contact ?? { phones: [{}], emails: [{}] }));
   const [draft, setDraft] = useState(/** @type {Draft} */ ({ ...initial, newGroup: "" }));
   const [key] = useState(() => contact?.id ?? uuid());
+  const { invalid, setInvalid, formAttributes } = useFieldError(() => refusal && readFieldError(refusal.reason, initial));
+  // The refusal that the form has opened with is out of date after a save, and is shown at its field if it has one.
+  const [oldRefusal, setOldRefusal] = useState(invalid ? undefined : refusal);
+  const currentDraft = useCurrent(draft);
   const isSaved = useRef(false);
   const { run, isRunning, error } = useAction();
   const set = (/** @type {Draft} */ changes) => setDraft((/** @type {Draft} */ old) => ({ ...old, ...changes }));
+  const content = contentOf(draft, contact);
   const change = () =>
     contact
-      ? { collection: "contacts", key, op: "patch", patch: patchOf(contact, withNewGroup(draft)) }
-      : { collection: "contacts", key, op: "create", contact: contactOf(withNewGroup(draft)) };
-  const isChanged = () => Object.keys(patchOf(contact, withNewGroup(draft))).length > 0;
-  useUnsaved(() => !isSaved.current && isChanged() && { edit: change(), read: contact });
-  const save = async (/** @type {HTMLFormElement} */ form) => {
-    if (!isBirthday(draft.birthday)) {
-      const input = /** @type {HTMLInputElement} */ (form.elements.namedItem("birthday"));
-      input.focus();
-      input.scrollIntoView({ block: "center" });
-      throw new Error(t.fields.birthdayWrong);
+      ? { collection: "contacts", key, op: "patch", patch: patchOf(contact, content) }
+      : { collection: "contacts", key, op: "create", contact: contactOf(content) };
+  useUnsaved(() => !isSaved.current && isChanged(contact, draft) && { edit: change(), read: contact });
+
+  /** Returns the contact with the edit. Rejects if a node refuses it. */
+  const send = async () => {
+    if (!isChanged(contact, draft)) return contact;
+    const sent = change();
+    const refused = await edit(sent, contact);
+    const edited = applyEdits(contact, [/** @type {any} */ ({ ...sent, version: contact?.version })]);
+    setContact(edited);
+    setOldRefusal(undefined);
+    if (refused) throw new Error(describeRefusal(refused));
+    return edited;
+  };
+  const save = async () => {
+    const wrongDate = checkBirthday(content.birthday);
+    setInvalid(wrongDate);
+    if (wrongDate) return;
+    try {
+      const saved = await send();
+      // While the node responded, the person may have left, or typed more.
+      if (!currentDraft.current) return;
+      if (currentDraft.current !== draft && isChanged(saved, currentDraft.current)) return notify(t.contacts.savedInPart);
+      isSaved.current = true;
+      go("contacts", "id", key);
+    } catch (error) {
+      const wrongField = readFieldError(describe(error), draft);
+      if (!currentDraft.current) return notify(wrongField?.message ?? describe(error));
+      if (!wrongField) throw error;
+      setInvalid(wrongField);
     }
-    const saved = change();
-    const refused = isChanged() && (await edit(saved, contact));
-    if (refused) {
-      setContact(applyEdits(contact, [/** @type {any} */ ({ ...saved, version: contact?.version })]));
-      throw new Error(describeRefusal(refused));
-    }
-    isSaved.current = true;
-    go("contacts", "id", key);
   };
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    run(() => save(/** @type {HTMLFormElement} */ (event.target)));
+    run(save);
   };
-  const field = (/** @type {string} */ name, /** @type {any} */ options = { maxlength: 256 }) =>
-    html`<${Field} name=${name} values=${draft} set=${set} ...${options} />`;
+  const field = (/** @type {string} */ part, /** @type {any} */ options = { maxlength: 256 }) =>
+    html`<${Field} part=${part} values=${draft} set=${set} invalid=${invalid} ...${options} />`;
   // Phones show the parts, so a person who corrects the name needs to see them.
   const showsParts = Boolean(contact?.name_parts) && draft.name !== contact?.name;
   const back = contact ? link("contacts", "id", contact.id) : link("contacts");
-  return html`<form class="contact-form" onSubmit=${submit}>
+  const [day, otherDay] = readBirthday(draft.birthday);
+  const understood = day === undefined || otherDay || !draft.birthday.trim() ? "" : formatBirthday(day) || t.fields.noBirthday;
+  return html`<form class="contact-form" onSubmit=${submit} ...${formAttributes}>
     <h2>${contact?.name ?? t.contacts.add}</h2>
-    ${field("name", { required: true, pattern: ".*\\S.*", maxlength: 256, autofocus: true })}
+    ${field("name", { required: true, pattern: ".*\\S.*", maxlength: 256, autofocus: !invalid })}
     <details open=${showsParts}>
       <summary>${t.fields.name_parts}</summary>
       ${showsParts && html`<p class="muted">${t.fields.namePartsHelp}</p>`}
       <div class="columns">${NAME_PARTS.map((name) => field(name))}</div>
     </details>
     <div class="columns">${LINES.map((name) => field(name))}</div>
-    ${LISTS.map((list) => html`<${Entries} ...${list} entries=${draft[list.list]} set=${set} />`)}
+    ${LISTS.map((list) => html`<${Entries} ...${list} entries=${draft[list.list]} set=${set} invalid=${invalid} />`)}
     ${initial.address && field("address", { rows: 3, maxlength: 1_024 })}
-    <${Groups} draft=${draft} set=${set} />
-    <div class="columns">${field("birthday", { placeholder: t.fields.birthdayHelp, title: t.fields.birthdayHelp })}</div>
+    <${Groups} draft=${draft} set=${set} invalid=${invalid} />
+    ${field("birthday", { placeholder: t.fields.birthdayHelp, title: t.fields.birthdayHelp, hint: understood })}
     ${field("note", { rows: 4, maxlength: 65_536 })}
     <div class="sticky stack">
-      <${Failure} error=${error ?? (refusal && describeRefusal(refusal))} />
+      <${Failure} error=${error ?? (oldRefusal && describeRefusal(oldRefusal))} />
       <div class="actions">
         <button class="main" disabled=${isRunning}>${t.common.save}</button>
         <a class="button" href=${back}>${t.common.cancel}</a>
@@ -88,84 +112,21 @@ export default function ContactForm({ contact: latest, refusal }) {
   </form>`;
 }
 
-/** A text with its label. It has several lines if `rows` is given. @param {any} properties */
-function Field({ name, values, set, ...options }) {
-  // An `input` would remove the line breaks.
-  const [rows] = useState(options.rows ?? (/[\r\n]/.test(values[name]) ? 2 : undefined));
-  const type = (/** @type {any} */ event) => set({ [name]: event.target.value });
-  return html`<label>
-    ${labelOf(name)}
-    <${rows ? "textarea" : "input"} ...${{ name, rows, value: values[name], onInput: type, autocomplete: "off", ...options }} />
-  </label>`;
+/** Returns what the form saves. A birthday that the person has not touched stays as it is. @param {Draft} draft @param {Contact} [contact] */
+function contentOf(draft, contact) {
+  const days = draft.birthday === contact?.birthday ? [] : readBirthday(draft.birthday);
+  return withNewGroup({ ...draft, birthday: days.length === 1 ? days[0] : draft.birthday });
 }
 
-/** @param {any} properties */
-function Entries({ list, type, add, entries, set }) {
-  const parts = ENTRY_PARTS[list];
-  const row = (/** @type {Draft} */ entry) => {
-    const change = (/** @type {Draft} */ changes) =>
-      set({ [list]: entries.map((/** @type {Draft} */ other) => (other === entry ? { ...entry, ...changes } : other)) });
-    const remove = () => set({ [list]: entries.filter((/** @type {Draft} */ other) => other !== entry) });
-    if (parts.length > 1)
-      return html`<div class="columns address" key=${entry.id}>
-        ${parts.map((part) => html`<${Field} name=${part} values=${entry} set=${change} maxlength="512" />`)}
-        <${Field} name="label" values=${entry} set=${change} maxlength="64" />
-        <button type="button" class="link" onClick=${remove}>${t.common.remove}</button>
-      </div>`;
-    const input = (/** @type {string} */ part) => ({
-      value: entry[part],
-      onInput: (/** @type {any} */ event) => change({ [part]: event.target.value }),
-    });
-    return html`<div class="entry" key=${entry.id}>
-      <input class="entry-label" aria-label=${t.fields.label} placeholder=${t.fields.label} maxlength="64" ...${input("label")} />
-      <input aria-label=${labelOf(list)} inputmode=${type} autofocus=${entry.isNew} ...${input(parts[0])} />
-      <${IconButton} icon="close" label=${t.common.remove} onClick=${remove} />
-    </div>`;
-  };
-  return html`<fieldset class="entries">
-    <legend>${labelOf(list)}</legend>
-    ${entries.map(row)}
-    <button type="button" class="link" onClick=${() => set({ [list]: [...entries, { ...entryDraft(list), isNew: true }] })}>
-      ${add}
-    </button>
-  </fieldset>`;
+/** @param {Contact | undefined} contact @param {Draft} draft */
+function isChanged(contact, draft) {
+  return Object.keys(patchOf(contact, contentOf(draft, contact))).length > 0;
 }
 
-/** Adds the group that the person is typing. @param {Draft} draft @returns {Draft} */
-function withNewGroup(draft) {
-  const name = draft.newGroup.trim();
-  return { ...draft, groups: name ? [...new Set([...draft.groups, name])] : draft.groups, newGroup: "" };
-}
-
-/** @param {{ draft: Draft, set: (changes: Draft) => void }} properties */
-function Groups({ draft, set }) {
-  const add = () => set({ groups: withNewGroup(draft).groups, newGroup: "" });
-  const press = (/** @type {KeyboardEvent} */ event) => {
-    if (event.isComposing || (event.key !== "Enter" && event.key !== ",")) return;
-    event.preventDefault();
-    add();
-  };
-  return html`<fieldset class="entries">
-    <legend>${t.fields.groups}</legend>
-    <div class="chips">
-      ${draft.groups.map(
-        (/** @type {string} */ group) =>
-          html`<span class="chip"
-            >${group}<${IconButton}
-              icon="close"
-              label=${`${t.common.remove}: ${group}`}
-              onClick=${() => set({ groups: draft.groups.filter((/** @type {string} */ other) => other !== group) })}
-          /></span>`,
-      )}
-      <input
-        aria-label=${t.fields.addGroup}
-        placeholder=${t.fields.addGroup}
-        maxlength="128"
-        value=${draft.newGroup}
-        onInput=${(/** @type {any} */ event) => set({ newGroup: event.target.value })}
-        onKeyDown=${press}
-        onBlur=${add}
-      />
-    </div>
-  </fieldset>`;
+/** The form checks this itself, because there may be no network. @param {string} text @returns {FieldError | undefined} */
+function checkBirthday(text) {
+  const days = readBirthday(text);
+  if (days.length === 1) return undefined;
+  const [one, other] = days.map((day) => `${day} (${formatBirthday(day)})`);
+  return { name: "birthday", message: one ? t.problems.twoDates(one, other) : t.fields.birthdayWrong };
 }

@@ -2,7 +2,7 @@
 import { safeUrl } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, mayWrite } from "../../data.js";
 import { t } from "../../texts/views.js";
-import { html, Icon, IconButton } from "../../ui.js";
+import { ask, html, Icon, IconButton } from "../../ui.js";
 import { Avatar } from "../../views/avatar.js";
 
 /** The longest side of a photo that is sent, in pixels. */
@@ -10,22 +10,25 @@ const PHOTO_PX = 480;
 /** A larger PNG is sent as a JPEG on white. */
 const MAX_PNG_BYTES = 300_000;
 
-/** @param {{ contact: import("../../../../../../clients/javascript/src/client.js").Contact, run: (act: () => Promise<unknown>) => void, changed: () => void }} properties */
-export function Photo({ contact, run, changed }) {
+/** @param {{ contact: import("../../../../../../clients/javascript/src/client.js").Contact, run: (act: () => Promise<unknown>) => void, isRunning: boolean, changed: () => void }} properties */
+export function Photo({ contact, run, isRunning, changed }) {
   const choose = (/** @type {any} */ event) => {
     const [file] = event.target.files;
     event.target.value = "";
     if (file) run(async () => grapevine.contacts.setPhoto(contact.id, await smaller(file)).then(changed));
   };
-  const remove = () => run(() => grapevine.contacts.deletePhoto(contact.id).then(changed));
+  const remove = async () => {
+    if (await ask(t.contacts.confirmRemovePhoto(contact.name), { help: t.contacts.removePhotoHelp, yes: t.common.remove }))
+      await grapevine.contacts.deletePhoto(contact.id).then(changed);
+  };
   const avatar = html`<${Avatar} contact=${contact} alt=${t.contacts.photo} />`;
   if (!mayWrite) return html`<div class="photo">${avatar}</div>`;
   return html`<div class="photo">
     <label title=${t.contacts.setPhoto}>
       ${avatar}<span class="photo-badge"><${Icon} name="camera" /></span>
-      <input type="file" accept="image/*" class="visually-hidden" aria-label=${t.contacts.setPhoto} onChange=${choose} />
+      <input type="file" accept="image/*" class="visually-hidden" aria-label=${t.contacts.setPhoto} disabled=${isRunning} onChange=${choose} />
     </label>
-    ${contact.photo && html`<${IconButton} icon="close" class="photo-badge" label=${t.contacts.removePhoto} onClick=${remove} />`}
+    ${contact.photo && html`<${IconButton} icon="close" class="photo-badge" label=${t.contacts.removePhoto} onClick=${() => run(remove)} />`}
   </div>`;
 }
 

@@ -23,7 +23,7 @@ async function readGroups() {
 
 export default function DuplicatesView() {
   const { data, error } = useData(readGroups, []);
-  const isEmpty = data?.groups.length === 0;
+  const isEmpty = !error && data?.groups.length === 0;
   return html`<h2>${t.duplicates.title}</h2>
     <${Failure} error=${error} />
     ${isEmpty ? html`<${Empty} title=${t.duplicates.empty} help=${t.duplicates.emptyHelp} />` : html`<p class="muted">${t.duplicates.help}</p>`}

@@ -3,11 +3,16 @@ import { grapevine, saveFile } from "../../data.js";
 import { t } from "../../texts/views.js";
 import { Failure, html, useAction } from "../../ui.js";
 
+/** @param {Parameters<typeof grapevine.contacts.export>[0]} query */
+export async function exportContacts(query) {
+  const response = await grapevine.contacts.export(query);
+  return response.blob().catch(() => Promise.reject(new Error(t.export.interrupted)));
+}
+
 export default function Export() {
   const { run, isRunning, error } = useAction();
   const save = async (/** @type {"vcard3" | "vcard4" | "csv"} */ format) => {
-    const response = await grapevine.contacts.export({ format });
-    saveFile(await response.blob(), format === "csv" ? "contacts.csv" : "contacts.vcf");
+    await saveFile(await exportContacts({ format }), format === "csv" ? "contacts.csv" : "contacts.vcf");
   };
   return html`<h2>${t.contacts.export}</h2>
     <p class="muted">${t.export.help}</p>

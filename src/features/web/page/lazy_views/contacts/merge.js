@@ -4,6 +4,7 @@ import { t } from "../../texts/views.js";
 import { Failure, go, html, link, notify, useAction, useData } from "../../ui.js";
 import { useRef, useState } from "../../vendor/hooks.js";
 import { Avatar } from "../../views/avatar.js";
+import { useCurrent } from "../use_current.js";
 import { Value } from "./conflicts.js";
 import { Details, occupation } from "./contact_details.js";
 
@@ -18,6 +19,7 @@ export default function Merge({ route: [, ...ids] }) {
   const id = ids.includes(chosen) ? chosen : ids[0];
   const others = ids.filter((other) => other !== id);
   const { run, isRunning, error: failure } = useAction();
+  const isOpen = useCurrent(true);
   const read = () => Promise.all([grapevine.contacts.previewMerge(id, others), ...ids.map((id) => grapevine.contacts.get(id))]);
   // A merge deletes the others. So they are not read again, also if this view stays for a moment after it.
   const hasMergeBegun = useRef(false);
@@ -33,12 +35,13 @@ export default function Merge({ route: [, ...ids] }) {
     try {
       for (const other of others) await grapevine.contacts.merge(id, other);
     } catch (error) {
-      await undo().catch(() => {});
+      // This fails for the contacts that were not merged yet, which must not stop it for the others.
+      for (const other of others.toReversed()) await grapevine.contacts.unmerge(id, other).catch(() => {});
       hasMergeBegun.current = false;
       throw error;
     }
     notify(t.merge.merged(preview.name), { label: t.common.undo, act: undo });
-    go("contacts", "id", id);
+    if (isOpen.current) go("contacts", "id", id);
   };
   const dropped = contacts.flatMap((contact) => droppedValues(contact, preview));
   const owner = contacts.find((contact) => contact.id === preview.id && contact.photo) ?? contacts.find(({ photo }) => photo);

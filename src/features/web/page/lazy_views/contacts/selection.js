@@ -3,9 +3,11 @@ import { uuid } from "../../../../../../clients/javascript/src/util.js";
 import { useSummary } from "../../counts.js";
 import { copy, edit, grapevine, isUnreachable, listContacts, mayWrite, saveFile } from "../../data.js";
 import { t } from "../../texts/views.js";
-import { ask, describe, go, html, IconButton, notify } from "../../ui.js";
+import { ask, describe, go, html, IconButton, notify, useAction } from "../../ui.js";
 import { useEffect, useRef, useState } from "../../vendor/hooks.js";
 import { MAX_SELECTED } from "../../views/contacts.js";
+import { useCurrent } from "../use_current.js";
+import { exportContacts } from "./export.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Contact} Contact */
 
@@ -15,47 +17,55 @@ const MAX_EDITS = 500;
 const MAX_EXPORTED = 50;
 /** Maximum number of contacts that are merged at once. */
 const MAX_MERGED = 20;
+/** Maximum number of names in the question before a deletion. */
+const MAX_NAMED = 5;
 
 /**
  * @param {{ selection: Map<string, Contact>, query: { q: string, group: string }, check: (contacts: Contact[], isChecked: boolean) => void, close: () => void }} properties
  */
 export default function Selection({ selection, query, check, close }) {
   const contacts = [...selection.values()];
-  const [isRunning, setRunning] = useState(false);
   const [isGrouping, setGrouping] = useState(false);
-  const run = (/** @type {() => Promise<unknown>} */ act) => {
-    setRunning(true);
-    act()
-      .catch((error) => notify(describe(error)))
-      .finally(() => setRunning(false));
-  };
+  const { run: runAction, isRunning } = useAction();
+  // The bar has no room for an error.
+  const run = (/** @type {() => Promise<unknown>} */ act) => runAction(() => act().catch((error) => notify(describe(error))));
+  const current = useCurrent({ selection, query });
+  /** Ends the selection, unless the person has selected more while a node responded. */
+  const finish = () => (current.current?.selection === selection ? close() : current.current && check(contacts, false));
   const selectAll = async () => {
-    let [cursor, count] = [/** @type {string | null} */ (null), 0];
-    do {
-      const { items, next } = await listContacts(query, cursor);
+    for await (const items of pagesOf(query)) {
+      if (current.current?.query.q !== query.q) return;
       check(items, true);
-      [cursor, count] = [next, count + items.length];
-    } while (cursor && count < MAX_SELECTED);
+    }
   };
   const remove = async () => {
-    const question = t.selection.confirmDelete(contacts.length);
-    if (!(await ask(question, { help: t.contacts.confirmDeleteHelp, yes: t.common.delete }))) return;
-    const { ids, isSent } = await editAll(contacts, { op: "delete" });
+    const listed = await onlyListed(contacts, query);
+    const hidden = contacts.length - listed.length;
+    if (listed.length === 0) return notify(t.selection.allHidden);
+    const names = listed.slice(0, MAX_NAMED).map(({ name }) => name);
+    const help = [
+      `${names.join(", ")}${listed.length > MAX_NAMED ? ", …" : "."}`,
+      hidden > 0 && t.selection.hidden(hidden),
+      t.contacts.confirmDeleteHelp,
+    ];
+    const question = t.selection.confirmDelete(listed.length);
+    if (!(await ask(question, { help: help.filter(Boolean).join(" "), yes: t.common.delete }))) return;
+    const { ids, isSent } = await editAll(listed, { op: "delete" });
     const undo = { label: t.common.undo, act: () => grapevine.trash.restore(ids) };
-    notify(report(t.selection.deleted(ids.length), contacts.length - ids.length), isSent ? undo : undefined);
-    close();
+    notify(report(t.selection.deleted(ids.length), listed.length - ids.length), isSent && ids.length > 0 ? undo : undefined);
+    finish();
   };
   const setGroup = async (/** @type {string} */ group, /** @type {boolean} */ isMember) => {
     setGrouping(false);
     const { ids } = await editAll(contacts, { op: "patch", patch: { groups: { [group]: isMember } } });
     notify(report(t.selection[isMember ? "added" : "removed"](ids.length, group), contacts.length - ids.length));
-    close();
+    finish();
   };
   const download = async () => {
     const files = [];
     for (const part of chunks([...selection.keys()], MAX_EXPORTED))
-      files.push(await (await grapevine.contacts.export({ format: "vcard3", ids: part.join() })).blob());
-    saveFile(new Blob(files, { type: "text/vcard" }), "contacts.vcf");
+      files.push(await exportContacts({ format: "vcard3", ids: part.join() }));
+    await saveFile(new Blob(files, { type: "text/vcard" }), "contacts.vcf");
   };
   const merge = () => {
     go("contacts", "merge", ...selection.keys());
@@ -83,6 +93,28 @@ export default function Selection({ selection, query, check, close }) {
     }`;
 }
 
+/** Returns the pages of a list, up to the size of the largest selection. @param {{ q: string, group: string }} query */
+async function* pagesOf(query) {
+  let [cursor, count] = [/** @type {string | null} */ (null), 0];
+  do {
+    const { items, next } = await listContacts(query, cursor);
+    yield items;
+    [cursor, count] = [next, count + items.length];
+  } while (cursor && count < MAX_SELECTED);
+}
+
+/**
+ * Leaves out the contacts that the search hides. They stay selected, so that a person can collect contacts for a merge or a group.
+ * @param {Contact[]} contacts
+ * @param {{ q: string, group: string }} query
+ */
+async function onlyListed(contacts, query) {
+  if (!query.q) return contacts;
+  const found = new Set();
+  for await (const items of pagesOf(query)) for (const { id } of items) found.add(id);
+  return contacts.filter(({ id }) => found.has(id));
+}
+
 /** @param {{ contacts: Contact[], choose: (group: string, isMember: boolean) => void, cancel: () => void }} properties */
 function GroupDialog({ contacts, choose, cancel }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
@@ -104,7 +136,7 @@ function GroupDialog({ contacts, choose, cancel }) {
     <h2 id="groups">${t.selection.groupsOf(contacts.length)}</h2>
     <ul class="members group-choices">${useSummary()?.groups.map(row)}</ul>
     <form onSubmit=${create}>
-      <label>${t.selection.newGroup}<input name="group" required pattern=".*\\S.*" maxlength="128" autocomplete="off" /></label>
+      <label>${t.selection.newGroup}<input name="group" autofocus required pattern=".*\\S.*" maxlength="128" autocomplete="off" /></label>
       <div class="actions">
         <button type="button" onClick=${cancel}>${t.common.cancel}</button>
         <button class="main">${t.common.add}</button>

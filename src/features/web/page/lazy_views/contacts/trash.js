@@ -29,7 +29,7 @@ export default function Trash() {
   const [q, setQuery] = useState("");
   const [limit, setLimit] = useState(PAGE_ENTRIES);
   const { data, error, reload } = useData(() => readTrash(q, limit), [q, limit]);
-  const isEmpty = data?.items.length === 0;
+  const isEmpty = !error && data?.items.length === 0;
   return html`<h2>${t.contacts.trash}</h2>
     ${data && html`<p class="muted">${t.trash.retention(formatDuration(data.retention_s * 1_000))}</p>`}
     <${Failure} error=${error} />
@@ -75,27 +75,27 @@ function Entry({ entry: { id, name, deleted_at, node, author, merged_into, conta
 /** @param {{ restored: () => void }} properties */
 function RestoreSince({ restored }) {
   const [since, setSince] = useState(() => localTime(new Date(Date.now() - HOUR_MS)));
-  const [count, setCount] = useState(0);
+  const [count, setCount] = useState(/** @type {number | undefined} */ (undefined));
   const { run, isRunning, error } = useAction();
-  const submit = async (/** @type {Event} */ event) => {
-    event.preventDefault();
+  const restore = async () => {
+    setCount(undefined);
     if (!(await ask(t.trash.confirm(formatTime(since)), { help: t.trash.confirmHelp, yes: t.trash.restoreAll }))) return;
     setCount(0);
-    run(async () => {
-      const { contacts, groups } = await grapevine.trash.restoreSince(since, {
-        onProgress: ({ contacts }) => setCount(contacts),
-      });
-      notify(t.trash.restoredAll(contacts, groups));
-      restored();
-    });
+    const { contacts, groups } = await grapevine.trash.restoreSince(since, { onProgress: ({ contacts }) => setCount(contacts) });
+    notify(t.trash.restoredAll(contacts, groups));
+    restored();
+  };
+  const submit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    run(restore);
   };
   return html`<form class="card restore-since" onSubmit=${submit}>
     <label class="grow">
       ${t.trash.since}
       <input type="datetime-local" required value=${since} onInput=${(/** @type {any} */ event) => setSince(event.target.value)} />
     </label>
-    <button disabled=${isRunning}>${t.trash.restoreAll}</button>
-    ${isRunning && html`<p role="status">${t.trash.restoredAll(count, 0)}…</p>`}
+    <button aria-disabled=${isRunning}>${t.trash.restoreAll}</button>
+    ${isRunning && count !== undefined && html`<p role="status">${t.trash.restoredAll(count, 0)}…</p>`}
     <${Failure} error=${error} />
   </form>`;
 }

@@ -14,8 +14,10 @@ export default function Import() {
   const job = useJob();
   const Step = job ? STEPS[job.phase] : Start;
   const heading = useRef(/** @type {HTMLElement | null} */ (null));
-  // The button that led to this step is gone, and may have been far down.
-  useEffect(() => job && heading.current?.focus(), [Step, job?.source]);
+  // The button that led to this step is gone, and may have been far down. A person who types in the search keeps the focus.
+  useEffect(() => {
+    if (job && !document.activeElement?.matches("input")) heading.current?.focus();
+  }, [Step, job?.source]);
   return html`<h2 ref=${heading} tabindex="-1">${texts.title}</h2>
     <${LastUndo} />
     <${Step} job=${job} />`;

@@ -55,7 +55,12 @@ export function Outcome({ title, report: { counts, lists }, isPreview }) {
 
 /** @param {CardReport} card */
 function problemsOf({ problem, rejected = [] }) {
-  return [problem, ...rejected.map((value) => `${value.property}: ${value.problem}`)].filter(Boolean).join("; ");
+  return [problem, ...rejected.map((value) => `${value.property}: ${withoutFlags(value.problem)}`)].filter(Boolean).join("; ");
+}
+
+/** The node’s advice for this problem names a flag of the command line. @param {string} problem */
+function withoutFlags(problem) {
+  return problem.includes("birthday:dmy") ? texts.unclearDate : problem;
 }
 
 /** @param {{ people: Report["people"] }} properties */

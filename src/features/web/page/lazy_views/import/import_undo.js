@@ -31,7 +31,7 @@ export function dismissUndo() {
 
 /** @param {string} id @param {string} name */
 async function undoImport(id, name) {
-  if (!(await ask(texts.confirmUndo(name), { help: texts.undoHelp, yes: texts.undo }))) return;
+  if (!(await ask(texts.confirmUndo(name), { help: texts.undoHelp, yes: texts.undo })) || lastUndo?.isRunning) return;
   setUndo({ name, isRunning: true });
   try {
     setUndo({ name, result: await grapevine.contacts.undoImport(id) });
@@ -74,7 +74,7 @@ export function LastUndo() {
   if (!undo) return null;
   const { name, isRunning, result, error } = undo;
   return html`<section ref=${card} class="card" role="status">
-    <h3 class="note-text">${result ? texts.undone(name) : texts.undoing(name)}</h3>
+    <h3 class="note-text">${texts[result ? "undone" : error ? "notUndone" : "undoing"](name)}</h3>
     ${isRunning && html`<progress aria-label=${texts.undo}></progress>`}
     <${Failure} error=${error} />
     ${result && html`<${UndoResult} ...${result} />`}
