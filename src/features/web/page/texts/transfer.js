@@ -35,7 +35,9 @@ const en = {
   backups: "Backup",
   leafBackup: "Your main site makes the backups. To protect your latest changes, keep a new transfer file in a safe place.",
   recipient: "Who will read the file?",
+  chooseRecipient: "Choose a site",
   hubs: "Another main site (hub)",
+  sealedFor: (/** @type {string} */ leaf) => `The file is encrypted. Only ${leaf} can read it.`,
   import: {
     title: "When a stick arrives",
     help: "The changes of the other site are merged with yours. It does no harm to read a file twice, or an old one.",
@@ -121,7 +123,9 @@ const vi = {
   backups: "Sao lưu",
   leafBackup: "Cơ sở chính lo việc sao lưu. Để bảo vệ các thay đổi mới nhất, hãy cất một tệp trao đổi mới ở nơi an toàn.",
   recipient: "Nơi nào sẽ đọc tệp?",
+  chooseRecipient: "Hãy chọn một nơi",
   hubs: "Một cơ sở chính khác (hub)",
+  sealedFor: (leaf) => `Tệp đã được mã hóa. Chỉ ${leaf} đọc được.`,
   import: {
     title: "Khi nhận được USB",
     help: "Thay đổi của nơi kia được gộp với thay đổi của bạn. Đọc một tệp hai lần, hoặc đọc tệp cũ, đều không gây hại.",

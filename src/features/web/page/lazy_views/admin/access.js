@@ -1,23 +1,49 @@
 // Access tokens: who may do what.
 import { createFirstToken, grapevine } from "../../data.js";
 import { t } from "../../texts/views.js";
-import { Ago, ask, Empty, Failure, html, link, nameOfCollection, notify, useAction, useData } from "../../ui.js";
-import { useState } from "../../vendor/hooks.js";
+import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useData } from "../../ui.js";
+import { useEffect, useRef, useState } from "../../vendor/hooks.js";
+import { copyText } from "../copy_text.js";
+import { Input, useForm } from "../form_fields.js";
+
+/** @import { AccessToken } from "../../../../../../clients/javascript/src/client.js" */
 
 const ROLES = /** @type {const} */ (["read", "add", "write", "admin", "metrics"]);
 const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets", "topics"];
 
+async function readTokens() {
+  const tokens = [];
+  for await (const token of grapevine.pages("/v1/tokens")) tokens.push(/** @type {AccessToken} */ (token));
+  return tokens;
+}
+
+/** The id is the middle part of a token. @param {AccessToken} token */
+const isOwn = ({ id }) => id === grapevine.token?.split(".")[1];
+
+/** @param {AccessToken} token */
+const isExpired = ({ expires_at }) => expires_at !== null && Date.parse(expires_at) <= Date.now();
+
+/** True if a node accepts the token, and lets it create others. @param {AccessToken} token */
+function canManage(token) {
+  return !token.suspended && !isExpired(token) && token.rights.some(({ role, collection }) => role === "admin" && !collection);
+}
+
+/** Asks first, and says who would be locked out. @param {AccessToken} token */
+async function revoke(token) {
+  // Another admin may have revoked a token since the list was read.
+  const admins = (await readTokens()).filter(canManage);
+  const isLast = admins.length === 1 && admins[0].id === token.id;
+  const help = [isLast && t.access.lastAdmin, isOwn(token) ? t.access.revokeOwn : t.access.confirmRevokeHelp];
+  const options = { help: help.filter(Boolean).join(" "), yes: t.access.revoke, no: t.common.cancel };
+  if (await ask(t.access.confirmRevoke(token.name || token.id), options)) await grapevine.tokens.revoke(token.id);
+}
+
 export default function Access() {
-  const { data, error, reload } = useData(() => grapevine.tokens.list({ limit: 1_000 }), []);
+  const { data, error, reload } = useData(readTokens, []);
   const [secret, setSecret] = useState("");
   const { run, error: failure } = useAction();
-  const isOpen = !grapevine.token && data?.items.length === 0;
+  const isOpen = !grapevine.token && data?.length === 0;
   const first = () => createFirstToken().then(created);
-  const revoke = async (/** @type {import("../../../../../../clients/javascript/src/client.js").AccessToken} */ { id, name }) => {
-    const question = t.access.confirmRevoke(name || id);
-    if (await ask(question, { help: t.access.confirmRevokeHelp, yes: t.access.revoke }))
-      await grapevine.tokens.revoke(id).then(reload);
-  };
   const created = (/** @type {string} */ token) => {
     setSecret(token);
     reload();
@@ -26,14 +52,14 @@ export default function Access() {
     <h1>${t.nav.access}</h1>
     <p><a class="button" href=${link("users")}>${t.nav.users}</a></p>
     <${Failure} error=${error ?? failure} />
-    ${secret && html`<${Secret} token=${secret} />`}
+    ${secret && html`<${Secret} key=${secret} token=${secret} />`}
     ${
       isOpen
         ? html`<${Empty} title=${t.access.open} help=${t.access.openHelp}>
           <button type="button" class="main" onClick=${() => run(first)}>${t.access.first}</button>
         </${Empty}>`
         : data &&
-          html`<${Tokens} tokens=${data.items} revoke=${(/** @type {any} */ token) => run(() => revoke(token))} /><${NewToken}
+          html`<${Tokens} tokens=${data} revoke=${(/** @type {AccessToken} */ token) => run(() => revoke(token).then(reload))} /><${NewToken}
               created=${created}
             />`
     }
@@ -42,11 +68,13 @@ export default function Access() {
 
 /** @param {{ token: string }} properties */
 function Secret({ token }) {
-  const copyToken = () => navigator.clipboard.writeText(token).then(() => notify(t.common.copied));
+  const code = useRef(/** @type {HTMLElement | null} */ (null));
+  // The form is below the list, which can be long.
+  useEffect(() => void code.current?.parentElement?.scrollIntoView({ block: "nearest" }), []);
   return html`<section class="card secret">
-    <p>${t.access.secret}</p>
-    <code>${token}</code>
-    ${navigator.clipboard && html`<button type="button" onClick=${copyToken}>${t.common.copy}</button>`}
+    <p role="status">${t.access.secret}</p>
+    <code ref=${code}>${token}</code>
+    <button type="button" onClick=${() => copyText(code.current)}>${t.common.copy}</button>
   </section>`;
 }
 
@@ -68,7 +96,7 @@ function Tokens({ tokens, revoke }) {
         ${tokens.map(
           (/** @type {any} */ token) =>
             html`<tr key=${token.id}>
-              <th scope="row">${token.name || html`<span class="mono">${token.id}</span>`}</th>
+              <th scope="row">${token.name || html`<span class="mono">${token.id}</span>`}${" "}${badgesOf(token)}</th>
               <td>${t.access.roles[/** @type {"read"} */ (token.role)] ?? token.role}</td>
               <td>${token.rights.map((/** @type {any} */ right) => describeRight(right, token.role))}</td>
               <td><${Ago} at=${token.created_at} /></td>
@@ -81,52 +109,38 @@ function Tokens({ tokens, revoke }) {
   </div>`;
 }
 
+/** @param {AccessToken} token */
+function badgesOf(token) {
+  const badges = [isOwn(token) && t.access.own, token.suspended && t.access.suspended, isExpired(token) && t.access.expired];
+  return badges.filter(Boolean).map((badge) => html`<span class="badge">${badge}</span>`);
+}
+
 /** @param {{ created: (token: string) => void }} properties */
 function NewToken({ created }) {
-  const { run, isRunning, error } = useAction();
-  const [collection, setCollection] = useState("");
-  const submit = (/** @type {SubmitEvent} */ event) => {
-    event.preventDefault();
-    const element = /** @type {HTMLFormElement} */ (event.target);
-    const form = new FormData(element);
-    const text = (/** @type {string} */ name) => String(form.get(name) ?? "").trim() || undefined;
-    const days = Number(text("days"));
-    run(async () => {
-      const draft = {
-        name: text("name") ?? "",
-        role: text("role") ?? "read",
-        collection: text("collection"),
-        prefix: text("prefix"),
-        key: text("key"),
-      };
-      const { token } = await grapevine.tokens.create({ ...draft, ...(days > 0 && { expires_in: days * 86_400 }) });
-      element.reset();
-      created(token);
-    });
-  };
-  return html`<form class="card" onSubmit=${submit}>
+  const [isLimited, setLimited] = useState(false);
+  const { isRunning, error, invalid, formAttributes } = useForm(async ({ name, role, collection, prefix, key, days }) => {
+    const limit = { collection: collection || undefined, prefix: prefix || undefined, key: key || undefined };
+    const expires_in = days ? Number(days) * 86_400 : undefined;
+    created((await grapevine.tokens.create({ name, role, ...limit, expires_in })).token);
+  });
+  const onCollection = (/** @type {any} */ event) => setLimited(Boolean(event.target.value));
+  return html`<form class="card" ...${formAttributes} onReset=${() => setLimited(false)}>
     <h2>${t.access.add}</h2>
     <div class="columns">
-      <label>${t.common.name}<input name="name" maxlength="128" placeholder=${t.access.nameHelp} autocomplete="off" /></label>
-      <label>
-        ${t.access.role}
-        <select name="role">
-          ${ROLES.map((role) => html`<option value=${role}>${t.access.roles[role]}</option>`)}
-        </select>
-      </label>
-      <label>
-        ${t.access.limit}
-        <select name="collection" value=${collection} onChange=${(/** @type {any} */ event) => setCollection(event.target.value)}>
-          <option value="">${t.access.everything}</option>
-          ${COLLECTIONS.map((id) => html`<option value=${id}>${nameOfCollection(id)}</option>`)}
-        </select>
-      </label>
+      <${Input} label=${t.common.name} name="name" invalid=${invalid} maxlength="128" placeholder=${t.access.nameHelp} />
+      <${Input} tag="select" label=${t.access.role} name="role" invalid=${invalid}>
+        ${ROLES.map((role) => html`<option value=${role}>${t.access.roles[role]}</option>`)}
+      </${Input}>
+      <${Input} tag="select" label=${t.access.limit} name="collection" invalid=${invalid} onChange=${onCollection}>
+        <option value="">${t.access.everything}</option>
+        ${COLLECTIONS.map((id) => html`<option value=${id}>${nameOfCollection(id)}</option>`)}
+      </${Input}>
       ${
-        collection &&
-        html`<label>${t.access.prefix}<input name="prefix" autocomplete="off" /></label>
-          <label>${t.access.key}<input name="key" autocomplete="off" /></label>`
+        isLimited &&
+        html`<${Input} label=${t.access.prefix} name="prefix" invalid=${invalid} />
+          <${Input} label=${t.access.key} name="key" invalid=${invalid} />`
       }
-      <label>${t.access.days}<input name="days" type="number" min="1" max="36500" placeholder=${t.access.never} /></label>
+      <${Input} label=${t.access.days} name="days" type="number" min="1" max="36500" placeholder=${t.access.never} />
     </div>
     <${Failure} error=${error} />
     <div class="actions"><button class="main" disabled=${isRunning}>${t.common.add}</button></div>

@@ -32,7 +32,8 @@ export default function ClusterView() {
   const forget = async (/** @type {Member} */ member) => {
     const question = t.cluster.confirmForget(member.name);
     const help = sharding ? t.layout.confirmForgetHelp : t.cluster.confirmForgetHelp;
-    if (await ask(question, { help, yes: t.cluster.forget })) await grapevine.cluster.remove(member.replica).then(reload);
+    if (await ask(question, { help, yes: t.cluster.forget, no: t.common.cancel }))
+      await grapevine.cluster.remove(member.replica).then(reload);
   };
   const table = {
     dataLabel: sharding ? t.layout.shared : t.cluster.data,
@@ -41,7 +42,7 @@ export default function ClusterView() {
   };
   return html`<div class="page">
     <h1>${node.cluster}</h1>
-    <p class=${`summary ${trouble ? "waiting" : "online"}`}><span class="dot"></span>${state}</p>
+    <p class=${`summary ${error ? "offline" : trouble ? "waiting" : "online"}`}><span class="dot"></span>${error ? t.cluster.outdated : state}</p>
     ${away > 0 && !sharding?.unreachable && html`<p class="muted">${t.cluster.awayHelp}</p>`}
     <${Failure} error=${error ?? failure} />
     <${Problems} status=${data} />

@@ -93,7 +93,7 @@ function Invitation({ invitation: { id, kind, name, state, uses, joined, expires
   const { run, error } = useAction();
   const title = name ?? id;
   const revoke = async () => {
-    if (!(await ask(texts.confirmRevoke(title), { help: texts.revokeHelp, yes: t.access.revoke }))) return;
+    if (!(await ask(texts.confirmRevoke(title), { help: texts.revokeHelp, yes: t.access.revoke, no: t.common.cancel }))) return;
     await grapevine.cluster.revokeInvitation(id);
     onRevoked(id);
   };
@@ -117,14 +117,17 @@ function LockOutForm({ invitations, lockOut, close }) {
   const leaves = invitations.flatMap(({ kind, joined }) => joined.filter(({ revoked }) => kind === "leaf" && !revoked));
   const submit = (/** @type {SubmitEvent & { target: HTMLFormElement }} */ event) => {
     event.preventDefault();
-    const name = String(new FormData(event.target).get("name")).trim();
-    run(async () => (await lockOut(name)) && close());
+    const form = event.target;
+    const readName = () => String(new FormData(form).get("name")).trim();
+    const name = readName();
+    // The person may be typing the next name when the node responds.
+    run(async () => (await lockOut(name)) && readName() === name && close());
   };
   return html`<form class="card" onSubmit=${submit}>
     <h3>${texts.lockOutLeaf}</h3>
     <p class="muted">${texts.leafNameHelp}</p>
     <label>
-      ${texts.leafName}<input name="name" list="leaves" ref=${takeFocus} required autocomplete="off" autocapitalize="off" />
+      ${texts.leafName}<input name="name" list="leaves" autofocus required autocomplete="off" autocapitalize="off" />
     </label>
     <datalist id="leaves">${leaves.map(({ name }) => html`<option value=${name} />`)}</datalist>
     <${Failure} error=${error} />

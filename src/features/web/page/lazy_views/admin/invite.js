@@ -3,8 +3,10 @@ import { grapevine } from "../../data.js";
 import { TEXTS } from "../../texts/invitations.js";
 import { t } from "../../texts/views.js";
 import { language } from "../../texts.js";
-import { Failure, html, notify, useAction } from "../../ui.js";
+import { Failure, html } from "../../ui.js";
 import { useRef, useState } from "../../vendor/hooks.js";
+import { copyText } from "../copy_text.js";
+import { Input, useForm } from "../form_fields.js";
 
 /** @import { NewInvitation } from "../../../../../../clients/javascript/src/api.js" */
 
@@ -13,8 +15,10 @@ const ROLES = /** @type {const} */ (["write", "add", "read"]);
 const SEED_EXAMPLES = { leaf: "hub1.example:7901, https://office.example", hub: "hub1.example:7901" };
 const DEFAULT_DAYS = { leaf: 7, hub: 1 };
 
-/** As a `ref`, it moves the focus to an element that appears. @param {HTMLElement | null} element */
-export const takeFocus = (element) => queueMicrotask(() => element?.focus());
+/** As a `ref`, it gives the focus to a result that appears, unless the person types. @param {HTMLElement | null} element */
+export function takeFocus(element) {
+  requestAnimationFrame(() => document.activeElement?.matches("input, textarea") || element?.focus());
+}
 
 /** @param {{ allowsLeaves: boolean, onCreated: (invitation: NewInvitation) => void, close: () => void }} properties */
 export function InviteForm({ allowsLeaves, onCreated, close }) {
@@ -22,23 +26,13 @@ export function InviteForm({ allowsLeaves, onCreated, close }) {
   const kinds = allowsLeaves ? ["leaf", "hub"] : ["hub"];
   const [kind, setKind] = useState(kinds[0]);
   const [uses, setUses] = useState(1);
-  const { run, isRunning, error } = useAction();
-  const submit = (/** @type {SubmitEvent & { target: HTMLFormElement }} */ event) => {
-    event.preventDefault();
-    const form = new FormData(event.target);
-    const text = (/** @type {string} */ name) => String(form.get(name) ?? "").trim() || undefined;
-    const draft = {
-      kind,
-      uses,
-      name: text("name"),
-      role: text("role"),
-      expires_in: Number(text("days") ?? DEFAULT_DAYS[kind]) * 86_400,
-      seeds: text("seeds")?.match(/[^\s,]+/g) ?? [],
-    };
-    run(() => grapevine.cluster.invite(draft).then(onCreated));
-  };
+  const { isRunning, error, invalid, formAttributes } = useForm(async ({ name, role, days, seeds }) => {
+    const expires_in = Number(days || DEFAULT_DAYS[kind]) * 86_400;
+    const draft = { kind, uses, name: name || undefined, role, expires_in, seeds: seeds.match(/[^\s,]+/g) ?? [] };
+    onCreated(await grapevine.cluster.invite(draft));
+  });
   const onUses = (/** @type {{ target: HTMLInputElement }} */ { target }) => setUses(Number(target.value || 1));
-  return html`<form class="card" onSubmit=${submit}>
+  return html`<form class="card" ...${formAttributes}>
     <h3>${texts.invite}</h3>
     <div class="actions" role="radiogroup" aria-label=${texts.kind}>
       ${kinds.map(
@@ -50,32 +44,23 @@ export function InviteForm({ allowsLeaves, onCreated, close }) {
     </div>
     <p class=${kind === "hub" ? "note" : "muted"}>${texts.kindHelp[kind]}</p>
     <div class="columns">
-      <label>
-        ${t.common.name}
-        <input name="name" ref=${takeFocus} disabled=${uses > 1} placeholder=${texts.hostName} autocomplete="off" autocapitalize="off" />
-      </label>
-      <label>${texts.uses}<input type="number" min="1" max="1000" placeholder="1" onInput=${onUses} /></label>
-      <label>${texts.days}<input name="days" type="number" min="1" max="366" placeholder=${DEFAULT_DAYS[kind]} /></label>
+      <${Input} label=${t.common.name} name="name" invalid=${invalid} autofocus disabled=${uses > 1} placeholder=${texts.hostName} autocapitalize="off" />
+      <${Input} label=${texts.uses} name="uses" invalid=${invalid} type="number" min="1" max="1000" placeholder="1" onInput=${onUses} />
+      <${Input} label=${texts.days} name="days" type="number" min="1" max="366" placeholder=${DEFAULT_DAYS[kind]} />
       ${
         kind === "leaf" &&
         grapevine.token &&
-        html`<label>
-          ${texts.role}
-          <select name="role">
-            ${ROLES.map((role) => html`<option value=${role}>${t.access.roles[role]}</option>`)}
-            <option value="none">${texts.noToken}</option>
-          </select>
-        </label>`
+        html`<${Input} tag="select" label=${texts.role} name="role" invalid=${invalid}>
+          ${ROLES.map((role) => html`<option value=${role}>${t.access.roles[role]}</option>`)}
+          <option value="none">${texts.noToken}</option>
+        </${Input}>`
       }
     </div>
-    <label>
-      ${texts.seeds}<input name="seeds" placeholder=${texts.automatic} autocapitalize="off" />
-      ${texts.seedsHelp} ${SEED_EXAMPLES[kind]}
-    </label>
+    <${Input} label=${texts.seeds} name="seeds" invalid=${invalid} placeholder=${texts.automatic} autocapitalize="off" hint=${`${texts.seedsHelp} ${SEED_EXAMPLES[kind]}`} />
     <${Failure} error=${error} />
     <div class="actions">
       <button class="main" disabled=${isRunning}>${texts.create}</button>
-      <button type="button" onClick=${close}>${t.common.cancel}</button>
+      <button type="button" disabled=${isRunning} onClick=${close}>${t.common.cancel}</button>
     </div>
   </form>`;
 }
@@ -96,10 +81,4 @@ export function JoinCommand({ created: { invitation, seeds, warnings }, close })
       <button type="button" onClick=${close}>${texts.done}</button>
     </div>
   </section>`;
-}
-
-/** A new hub often has no HTTPS, and then the page has no `navigator.clipboard`. @param {Node | null} [node] */
-function copyText(node) {
-  if (node) getSelection()?.selectAllChildren(node);
-  notify(document.execCommand("copy") ? t.common.copied : texts.copyByHand);
 }

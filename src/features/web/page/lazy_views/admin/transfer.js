@@ -11,6 +11,9 @@ import { cancel, download, jobEvents, jobs, upload } from "./transfer_job.js";
 /** @import { BundleImported, Job, JobKind } from "./transfer_job.js" */
 
 const texts = TEXTS[language];
+/** The value of the hubs in the menu of recipients. No leaf has this name. */
+const HUBS = "*";
+const REFRESH_MS = 5_000;
 
 /** @param {{ status?: import("../../../../../../clients/javascript/src/client.js").ClusterStatus }} properties */
 export default function Transfer({ status }) {
@@ -18,7 +21,7 @@ export default function Transfer({ status }) {
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   useDroppedFile();
   const isLeaf = isInvitedLeaf(status);
-  const { leaves, recipient, setRecipient } = useRecipient(status, current.import?.imported);
+  const { leaves, error, recipient, setRecipient } = useRecipient(status, current.import?.imported);
   if (!mayOpen("transfer", status)) return html`<div class="page"><${Failure} error=${t.errors.forbidden} /></div>`;
   const isBusy = Object.values(current).some((job) => job?.isRunning);
   const nodeName = status?.node.name ?? "grapevine";
@@ -28,19 +31,27 @@ export default function Transfer({ status }) {
   };
   const recipients = html`<p><label>
     ${texts.recipient}
-    <select value=${recipient} onChange=${(/** @type {any} */ event) => setRecipient(event.target.value)}>
-      <option value="">${texts.hubs}</option>
-      ${leaves.map((name) => html`<option value=${name}>${name}</option>`)}
+    <select required value=${recipient} onChange=${(/** @type {any} */ event) => setRecipient(event.target.value)}>
+      <option value="" disabled>${texts.chooseRecipient}</option>
+      <option value=${HUBS}>${texts.hubs}</option>
+      ${leaves?.map((name) => html`<option value=${name}>${name}</option>`)}
     </select>
   </label></p>`;
+  const start = (/** @type {Event} */ event, /** @type {JobKind} */ kind) => {
+    event.preventDefault();
+    if (kind === "import") input.current?.click();
+    else download(kind, nodeName, kind === "bundle" && recipient !== HUBS ? recipient : "");
+  };
   const card = (/** @type {JobKind} */ kind) =>
     html`<section class="card" aria-label=${texts[kind].title}>
       <h3>${texts[kind].title}</h3>
       <p class="muted">${texts[kind].help}</p>
-      ${kind === "bundle" && leaves.length > 0 && recipients}
-      <button type="button" disabled=${isBusy} onClick=${() => (kind === "import" ? input.current?.click() : download(kind, nodeName, kind === "bundle" ? recipient : ""))}>
-        <${Icon} name=${kind === "import" ? "upload" : "download"} />${texts[kind].button}
-      </button>
+      <form onSubmit=${(/** @type {Event} */ event) => start(event, kind)}>
+        ${kind === "bundle" && (leaves ? leaves.length > 0 && recipients : html`<${Failure} error=${error} />`)}
+        <button disabled=${isBusy || (kind === "bundle" && !leaves)}>
+          <${Icon} name=${kind === "import" ? "upload" : "download"} />${texts[kind].button}
+        </button>
+      </form>
       ${current[kind] && html`<${JobState} kind=${kind} job=${current[kind]} />`}
     </section>`;
   return html`<div class="page transfer">
@@ -56,19 +67,23 @@ export default function Transfer({ status }) {
 }
 
 /**
- * The leaves for which this hub can save a file. The default is the sender of the last file, or else the only leaf.
+ * The leaves for which this hub can save a file; undefined until they are known. Only the recipient can read a file, and a
+ * mistake shows after the stick has travelled. So the only default is the sender of the last file.
  * @param {import("../../../../../../clients/javascript/src/client.js").ClusterStatus} [status]
  * @param {BundleImported} [imported]
  */
 function useRecipient(status, imported) {
   const isHub = Boolean(status) && !isInvitedLeaf(status) && mayManage;
   const lastImport = jobs.import?.isRunning ? undefined : jobs.import;
-  const { data: leaves = [] } = useData(async () => (isHub ? readLeaves() : []), [isHub, lastImport], { isLive: false });
+  // An import can add a leaf, so a list from before it does not count.
+  const load = async () => ({ names: isHub ? await readLeaves() : [], isHub, lastImport });
+  const { data, error } = useData(load, [isHub, lastImport], { everyMs: REFRESH_MS, isLive: false });
+  const leaves = status && data?.isHub === isHub && data.lastImport === lastImport ? data.names : undefined;
   const [choice, setChoice] = useState(/** @type {{ name: string, imported?: BundleImported } | undefined} */ (undefined));
-  const usual = imported?.from ?? (leaves.length === 1 ? leaves[0] : "");
-  const name = choice && choice.imported === imported ? choice.name : usual;
+  const sender = imported && (leaves?.includes(imported.from) ? imported.from : HUBS);
+  const name = choice && choice.imported === imported ? choice.name : sender;
   const setRecipient = (/** @type {string} */ name) => setChoice({ name, imported });
-  return { leaves, recipient: leaves.includes(name) ? name : "", setRecipient };
+  return { leaves, error, recipient: name && (name === HUBS || leaves?.includes(name)) ? name : "", setRecipient };
 }
 
 /** An evicted leaf is no member, but needs a file to rejoin. So the names come from the invitations. */
@@ -130,10 +145,10 @@ function JobError({ kind, name, error }) {
 }
 
 /** @param {Job & { kind: "bundle" | "backup" }} properties */
-function SavedFile({ kind, name, bytes, isSealed }) {
+function SavedFile({ kind, name, bytes, isSealed, leaf }) {
   return html`<p class="summary online"><span class="dot"></span><strong>${name} (${formatSize(bytes)})</strong></p>
     <p>${texts[kind].next}</p>
-    ${isSealed ? html`<p class="muted">${texts[kind].sealed}</p>` : html`<p class="note">${texts.unsealed}</p>`}`;
+    ${isSealed ? html`<p class="muted">${leaf ? texts.sealedFor(leaf) : texts[kind].sealed}</p>` : html`<p class="note">${texts.unsealed}</p>`}`;
 }
 
 /** @param {{ name: string, imported: BundleImported }} properties */

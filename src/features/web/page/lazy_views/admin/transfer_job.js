@@ -9,6 +9,7 @@ import { changes, grapevine, saveFile } from "../../data.js";
  * @property {string} name The name of the file.
  * @property {number} bytes The number of bytes that were moved so far.
  * @property {number} [size] The size of a file to import.
+ * @property {string} [leaf] The only site that can read a saved file.
  * @property {boolean} [isRunning]
  * @property {boolean} [isSealed] True if a saved file is encrypted.
  * @property {BundleImported} [imported]
@@ -64,7 +65,7 @@ export function download(kind, nodeName, leaf) {
   const time = new Date().toLocaleString("sv").slice(0, 16).replace(":", "");
   const name = `${nodeName}${leaf && `-for-${leaf}`}-${time}.${kind}`.replace(/[^\p{L}\p{N}.-]+/gu, "-");
   const [method, path] = kind === "backup" ? ["GET", "/v1/backup"] : ["POST", "/v1/bundle/export"];
-  return run(kind, { name, bytes: 0 }, async (onProgress, signal) => {
+  return run(kind, { name, bytes: 0, leaf }, async (onProgress, signal) => {
     // Another node may have other data, so there is no failover.
     const call = { node: grapevine.nodes[0], signal, timeoutMs: START_TIMEOUT_MS, json: leaf ? { for: leaf } : undefined };
     const { body } = await grapevine.open(method, path, call);

@@ -4,10 +4,16 @@ import { TEXTS } from "../../texts/users.js";
 import { t } from "../../texts/views.js";
 import { formatNumber, formatSize, language } from "../../texts.js";
 import { Ago, ask, Failure, html, notify, useAction, useData } from "../../ui.js";
+import { Input, useForm } from "../form_fields.js";
 
 const texts = TEXTS[language];
 const PATH = "/v1/admin/users";
 const SCAN_TIMEOUT_MS = 3_600_000;
+const QUOTA_INPUTS = [
+  { label: texts.prefix, name: "prefix", required: true },
+  { label: texts.newQuota, name: "megabytes", type: "number", min: 0, max: 1e9, step: "any", placeholder: texts.default },
+];
+const BLOCK_INPUTS = [{ label: texts.user, name: "user", required: true, placeholder: texts.userHelp }];
 
 /** @returns {Promise<{ prefixes: any[], users: any[] }>} */
 const readReport = () => grapevine.request("GET", PATH, { timeoutMs: SCAN_TIMEOUT_MS });
@@ -66,14 +72,9 @@ export default function Users() {
     <p class="muted">${texts.help}</p>
     <${Failure} error=${error ?? failure} />
     <${Table} title=${texts.prefixes} columns=${[texts.prefix, texts.stored, texts.deletions, texts.quota]} rows=${prefixes} />
-    <${Form} label=${texts.setQuota} act=${setQuota} done=${reload}>
-      <label>${texts.prefix}<input name="prefix" required autocomplete="off" /></label>
-      <label>${texts.newQuota}<input name="megabytes" type="number" min="0" step="any" placeholder=${texts.default} /></label>
-    </${Form}>
+    <${Form} label=${texts.setQuota} inputs=${QUOTA_INPUTS} send=${(/** @type {any} */ values) => setQuota(values).then(reload)} />
     <${Table} title=${texts.users} columns=${[texts.user, texts.requests, texts.refused, texts.blocked]} rows=${users} />
-    <${Form} label=${texts.block} act=${(/** @type {{ user: string }} */ { user }) => setBlocked(user, true)} done=${reload}>
-      <label>${texts.user}<input name="user" required autocomplete="off" placeholder=${texts.userHelp} /></label>
-    </${Form}>
+    <${Form} label=${texts.block} inputs=${BLOCK_INPUTS} send=${(/** @type {any} */ { user }) => setBlocked(user, true).then(reload)} />
   </div>`;
 }
 
@@ -91,20 +92,11 @@ function Table({ title, columns, rows }) {
     </div>`;
 }
 
-/** @param {any} properties */
-function Form({ label, act, done, children }) {
-  const { run, isRunning, error } = useAction();
-  const submit = (/** @type {SubmitEvent} */ event) => {
-    event.preventDefault();
-    const form = /** @type {HTMLFormElement} */ (event.target);
-    run(async () => {
-      await act(Object.fromEntries(new FormData(form)));
-      form.reset();
-      done();
-    });
-  };
-  return html`<form class="card" onSubmit=${submit}>
-    <div class="columns">${children}</div>
+/** @param {{ label: string, inputs: object[], send: (values: Record<string, string>) => Promise<unknown> }} properties */
+function Form({ label, inputs, send }) {
+  const { isRunning, error, invalid, formAttributes } = useForm(send);
+  return html`<form class="card" ...${formAttributes}>
+    <div class="columns">${inputs.map((input) => html`<${Input} ...${input} invalid=${invalid} />`)}</div>
     <${Failure} error=${error} />
     <div class="actions"><button disabled=${isRunning}>${label}</button></div>
   </form>`;

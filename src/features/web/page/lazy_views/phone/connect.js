@@ -2,9 +2,10 @@
 import { nodeUrl } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, mayManage, NODE_URL } from "../../data.js";
 import { t } from "../../texts/views.js";
-import { Failure, html, link, useAction } from "../../ui.js";
+import { Failure, html, link } from "../../ui.js";
 import { useEffect, useRef, useState } from "../../vendor/hooks.js";
 import { generate } from "../../vendor/qr.js";
+import { Input, useForm } from "../form_fields.js";
 import { Account } from "./setup.js";
 
 const LOOPBACK = /^(localhost|.*\.localhost|127(\.\d+){3}|\[::1\])$/;
@@ -12,17 +13,13 @@ const LOOPBACK = /^(localhost|.*\.localhost|127(\.\d+){3}|\[::1\])$/;
 export default function Connect() {
   const [address, setAddress] = useState(NODE_URL);
   const [token, setToken] = useState("");
-  const { run, isRunning, error } = useAction();
   const text = address.includes("://") ? address : `https://${address}`;
   const url = /^https?:/i.test(text) && URL.canParse(text) ? new URL(text) : undefined;
   const isOpen = !grapevine.token;
   const needsToken = !isOpen && mayManage && !token;
-  const create = (/** @type {any} */ event) => {
-    event.preventDefault();
-    const { device, isReadOnly } = event.target.elements;
-    const draft = { name: device.value.trim(), role: isReadOnly.checked ? "read" : "write", collection: "contacts" };
-    run(async () => setToken((await grapevine.tokens.create(draft)).token));
-  };
+  const { isRunning, error, invalid, formAttributes } = useForm(async ({ name, isReadOnly }) => {
+    setToken((await grapevine.tokens.create({ name, role: isReadOnly ? "read" : "write", collection: "contacts" })).token);
+  });
   return html`<h2>${t.contacts.connect}</h2>
     <p class="muted">${t.connect.help}</p>
     <label>
@@ -34,8 +31,8 @@ export default function Connect() {
     ${!isOpen && !mayManage && html`<p class="note">${t.connect.askAdmin}</p>`}
     ${
       needsToken &&
-      html`<form class="card" onSubmit=${create}>
-        <label>${t.connect.device}<input name="device" required maxlength="128" placeholder=${t.connect.deviceHelp} autocomplete="off" /></label>
+      html`<form class="card" ...${formAttributes}>
+        <${Input} label=${t.connect.device} name="name" invalid=${invalid} autofocus required pattern=".*\\S.*" maxlength="128" placeholder=${t.connect.deviceHelp} />
         <label class="choice"><input name="isReadOnly" type="checkbox" />${t.connect.readOnly}</label>
         <${Failure} error=${error} />
         <div class="actions"><button class="main" disabled=${isRunning}>${t.connect.create}</button></div>

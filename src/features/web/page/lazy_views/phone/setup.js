@@ -1,7 +1,8 @@
 // The settings for a phone. The QR code of "Connect a phone" opens this view there, without signing in.
 import { NODE_URL, PATH } from "../../data.js";
 import { t } from "../../texts/views.js";
-import { html, IconButton, notify, Overlay } from "../../ui.js";
+import { html, IconButton, Overlay } from "../../ui.js";
+import { copyText } from "../copy_text.js";
 
 /** Nodes do not check the user name, but phones ask for one. */
 const USER = "grapevine";
@@ -20,12 +21,12 @@ export default function Setup({ token }) {
 /** The settings of the account, and where to enter them. @param {{ nodeUrl: string, token: string }} properties */
 export function Account({ nodeUrl, token }) {
   const setting = (/** @type {string} */ name, /** @type {string} */ value) => {
-    const copy = () => navigator.clipboard.writeText(value).then(() => notify(t.common.copied));
+    const copy = (/** @type {any} */ event) => copyText(event.currentTarget.previousElementSibling);
     return html`<div>
       <dt>${name}</dt>
       <dd>
         <code class="grow">${value}</code>
-        ${navigator.clipboard && html`<${IconButton} icon="copy" label=${`${t.common.copy}: ${name}`} onClick=${copy} />`}
+        <${IconButton} icon="copy" label=${`${t.common.copy}: ${name}`} onClick=${copy} />
       </dd>
     </div>`;
   };
