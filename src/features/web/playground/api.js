@@ -26,9 +26,14 @@ export function setToken(given) {
   token = given.trim();
 }
 
+/** The message of a browser names neither the server nor the cause. @param {string} server */
+const noResponse = (server) => () => Promise.reject(new Error(`${server} does not respond.`));
+
 /** Runs a control such as `cut/node-3`, or only reads. @param {string} [action] @returns {Promise<Node[]>} */
 export async function control(action) {
-  const response = await fetch(`dev/${action ?? "status"}`, { method: action ? "POST" : "GET" });
+  const response = await fetch(`dev/${action ?? "status"}`, { method: action ? "POST" : "GET" }).catch(
+    noResponse("`grapevine dev`"),
+  );
   if (!response.ok) throw new Error(await response.text());
   return response.json();
 }
@@ -40,7 +45,7 @@ async function request(node, path, method = "GET", body = undefined) {
     headers: { ...(token && { Authorization: `Bearer ${token}` }), ...(body && { "Content-Type": "application/json" }) },
     body: JSON.stringify(body),
     cache: "no-store",
-  });
+  }).catch(noResponse(node.name));
   if (response.status === 404) return null;
   const json = await response.json();
   if (!response.ok) throw new Error(json.detail, { cause: response.status });

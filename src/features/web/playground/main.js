@@ -1,12 +1,13 @@
 // The playground of `grapevine dev`: the nodes side by side, with controls for their network.
 
+import "../page/input.js";
 import { useEffect, useState } from "../page/vendor/hooks.js";
 import { render } from "../page/vendor/preact.js";
 import * as api from "./api.js";
 import { Links } from "./links.js";
 import { NodeView } from "./node.js";
 import { Tour } from "./tour.js";
-import { Field, html, useLoaded } from "./ui.js";
+import { Button, Field, html, useLoaded } from "./ui.js";
 
 const POLL_MS = 250;
 
@@ -16,14 +17,19 @@ function Playground() {
   useEffect(() => void setInterval(() => document.hidden || setTick((tick) => tick + 1), POLL_MS), []);
   const { value: nodes, error } = useLoaded(() => api.control(), `${tick}`);
   /** @type {import("./ui.js").Run} */
-  const run = (action) =>
-    action().then(
-      () => setFailure(""),
-      (error) => setFailure(error.message),
-    );
+  const run = async (action) => {
+    try {
+      await action();
+      setFailure("");
+      return true;
+    } catch (error) {
+      setFailure(Object(error).message);
+      return false;
+    }
+  };
   return html`<header>
       <img src="web/dev/page/icon.svg" alt="" /><h1>Grapevine playground</h1>
-      <button onClick=${() => run(() => api.control("add"))}>Add a node</button>
+      <${Button} act=${() => run(() => api.control("add"))}>Add a node</${Button}>
     </header>
     <main>
       <p class="error" role="alert">${error ? "`grapevine dev` does not respond. Start it again." : failure}</p>
@@ -46,7 +52,7 @@ function Cluster({ nodes, run }) {
   </section>`;
   const guide = running?.sharded
     ? html`<${Locator} node=${running} version=${version} />`
-    : own.length > 1 && html`<${Tour} nodes=${own} run=${run} />`;
+    : own.length > 1 && html`<${Tour} nodes=${own} version=${version} run=${run} />`;
   return html`${error?.cause === 401 ? signIn : guide}
     <${Links} nodes=${nodes} />
     <div class="nodes">${nodes.map((node) => html`<${NodeView} key=${node.name} ...${{ node, version, run }} />`)}</div>`;

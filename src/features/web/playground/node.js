@@ -1,7 +1,8 @@
 // The column of one node: its controls, and its own view of the contact, the counter and the messages.
 
+import { useState } from "../page/vendor/hooks.js";
 import * as api from "./api.js";
-import { Field, html, useLoaded } from "./ui.js";
+import { Button, Field, html, useLoaded } from "./ui.js";
 
 /** @typedef {{ node: api.Node, version: string, run: import("./ui.js").Run }} Props */
 
@@ -12,7 +13,7 @@ const FIELDS = { title: "Title", organization: "Company", note: "Note" };
 export function NodeView(props) {
   const { node, run } = props;
   const button = (/** @type {string} */ action, /** @type {string} */ label) =>
-    html`<button onClick=${() => run(() => api.control(`${action}/${node.name}`))}>${label}</button>`;
+    html`<${Button} act=${() => run(() => api.control(`${action}/${node.name}`))}>${label}</${Button}>`;
   const isStopped = node.state === "stopped";
   const controls = html`${!isStopped && (node.state === "cut" ? button("heal", "Heal") : button("cut", "Cut off"))}
     ${isStopped ? button("start", "Start") : button("stop", "Stop")}`;
@@ -59,7 +60,7 @@ function Contact({ node, run, value }) {
     save=${(/** @type {string} */ text) => run(() => api.edit(node, { [name]: text || null }))} />`;
   const conflict = (/** @type {any} */ item) => html`<p class="conflict" key=${item.id}>
     <span>Conflict: the ${item.field} ${JSON.stringify(item.value)} lost</span>
-    <button onClick=${() => run(() => api.choose(node, item.id))}>Use it</button>
+    <${Button} act=${() => run(() => api.choose(node, item.id))}>Use it</${Button}>
   </p>`;
   return html`<b>${value.name}</b>${Object.entries(FIELDS).map(field)}${value.conflicts.map(conflict)}`;
 }
@@ -68,8 +69,8 @@ function Contact({ node, run, value }) {
 function Counter({ node, run, value }) {
   return html`<p class="counter">
     <output class="changed" key=${value.value}>${value.value}</output>
-    <button onClick=${() => run(() => api.count(node, -1))}>−1</button>
-    <button onClick=${() => run(() => api.count(node, 1))}>+1</button>
+    <button data-repeats onClick=${() => run(() => api.count(node, -1))}>−1</button>
+    <button data-repeats onClick=${() => run(() => api.count(node, 1))}>+1</button>
   </p>`;
 }
 
@@ -77,7 +78,16 @@ function Counter({ node, run, value }) {
 function Messages({ node, run, value }) {
   const message = (/** @type {any} */ item) =>
     html`<li class="changed" key=${item.id}><span>${item.author}</span> ${item.body}</li>`;
+  const [text, setText] = useState("");
+  const post = async (/** @type {KeyboardEvent} */ event) => {
+    if (event.key !== "Enter" || event.isComposing || !text) return;
+    // The field is empty at once, so the next message can be typed while the node responds.
+    setText("");
+    if (!(await run(() => api.post(node, text)))) setText((next) => `${text} ${next}`.trim());
+  };
   return html`<ul>${value.items.toReversed().map(message)}</ul>
-    <${Field} label="Post" placeholder="Type, then press Enter"
-      save=${(/** @type {string} */ text) => text && run(() => api.post(node, text))} />`;
+    <label class="field"><span>Post</span>
+      <input placeholder="Type, then press Enter" value=${text} onKeyDown=${post}
+        onInput=${(/** @type {any} */ event) => setText(event.target.value)} />
+    </label>`;
 }

@@ -1,11 +1,14 @@
 // The guided tour: cut a node off, edit both sides, and heal.
 
-import { useState } from "../page/vendor/hooks.js";
+import { useEffect, useState } from "../page/vendor/hooks.js";
 import * as api from "./api.js";
-import { html } from "./ui.js";
+import { Button, html, useLoaded } from "./ui.js";
 
-/** @param {api.Node[]} nodes */
-function steps(nodes) {
+/** The steps whose texts say that the last node is cut off, and the first one runs. */
+const [FIRST_SPLIT_STEP, HEAL_STEP] = [1, 3];
+
+/** @param {api.Node[]} nodes @param {boolean} hasConflict True if the title that has lost is still a conflict. */
+function steps(nodes, hasConflict) {
   const [home, ship] = [nodes[0], nodes[nodes.length - 1]];
   /** @param {api.Node} node @param {Record<string, string>} fields @param {number} likes @param {string} message */
   const write = (node, fields, likes, message) => () =>
@@ -43,26 +46,34 @@ function steps(nodes) {
       action: heal,
     },
     {
-      text: "Merged! The company, the note and the 5 new likes are there. The later title won, and the other is kept as a conflict. Now try it yourself.",
+      text: hasConflict
+        ? "Merged! The company, the note and the 5 new likes are there. The later title won, and the other is kept as a conflict. Now try it yourself."
+        : "Merged! Each side has the edits of the other. Now try it yourself.",
       button: "Start again",
       action: async () => {},
     },
   ];
 }
 
-/** @param {{ nodes: api.Node[], run: import("./ui.js").Run }} props */
-export function Tour({ nodes, run }) {
-  const [index, setIndex] = useState(0);
-  const [isBusy, setBusy] = useState(false);
-  const all = steps(nodes);
-  const next = async () => {
-    if (isBusy) return;
-    setBusy(true);
-    await run(() => all[index].action().then(() => setIndex((index + 1) % all.length)));
-    setBusy(false);
-  };
+/** @param {{ nodes: api.Node[], version: string, run: import("./ui.js").Run }} props */
+export function Tour({ nodes: allNodes, version, run }) {
+  // A node that is added later takes no part, because the tour must edit on the node that it has cut off.
+  const [{ index, count }, setStep] = useState({ index: 0, count: 0 });
+  const nodes = index === 0 ? allNodes : allNodes.slice(0, count);
+  const [home, ship] = [nodes[0], nodes[nodes.length - 1]];
+  const { value: contact } = useLoaded(async () => index > HEAL_STEP && api.readContact(home), `${index} ${version}`);
+  const hasConflict = contact?.conflicts?.some((/** @type {any} */ { field }) => field === "title");
+  const all = steps(nodes, hasConflict);
+  const isSplit = home.state === "running" && ship.state === "cut";
+  useEffect(() => {
+    // The person has changed the network. Healing it is the last step anyway; before that, the tour must begin again.
+    if (isSplit || index < FIRST_SPLIT_STEP || index > HEAL_STEP) return;
+    if (index < HEAL_STEP) setStep({ index: 0, count });
+    else if (home.state === "running" && ship.state === "running") setStep({ index: HEAL_STEP + 1, count });
+  }, [isSplit]);
+  const next = () => run(() => all[index].action().then(() => setStep({ index: (index + 1) % all.length, count: nodes.length })));
   return html`<section class="tour" aria-label="Tour">
     <b>${index + 1}/${all.length}</b><p aria-live="polite">${all[index].text}</p>
-    <button class="primary" aria-disabled=${isBusy} onClick=${next}>${all[index].button}</button>
+    <${Button} class="primary" act=${next}>${all[index].button}</${Button}>
   </section>`;
 }
