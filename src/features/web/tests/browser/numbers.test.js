@@ -30,7 +30,7 @@ test("an edit keeps the digits of the numbers beside it", async (t) => {
   await page.getByLabel("New field").fill("large");
   await page.getByLabel("Value").fill("123456789012345678901");
   await page.keyboard.press("Enter");
-  await page.getByText("cannot be stored").waitFor();
+  await until(async () => (await grapevine.maps.get("order"))?.large === "123456789012345678901", "it is stored as a text");
   assert.deepEqual(errors, []);
 
   const { page: keys } = await visit(browser, `${url}/#/keys/id/order`);

@@ -45,7 +45,7 @@ test("the table sorts with and without an index, filters, follows changes, and w
 
   await filter(page, "oil");
   await page.getByRole("alert").getByText("Compare fields").waitFor();
-  await filter(page, "title=Oil and gas due<2027");
+  await filter(page, 'title="Oil and gas" due<2027');
   await untilRows(page, "b");
   await maps.patch("jobs/b", { title: "Deck" });
   await maps.put("jobs/d", { due: "2026-05", hours: 5, title: "Oil and gas" });

@@ -1,12 +1,11 @@
 // The columns of the table: the fields of the schemas, then the other fields of the records.
-import { memberOf } from "../../../../../../clients/javascript/src/copy/merge_patch.js";
-import { valueAt } from "../../../../../../clients/javascript/src/copy/rows.js";
+import { valueAt } from "../../../../../../clients/javascript/src/client.js";
 import { formatJson } from "../../../../../../clients/javascript/src/util.js";
 import { filesOf, nameOf } from "./files.js";
 import { fieldsOf, propertyOf } from "./schemas.js";
-import { typeOf, write } from "./values.js";
+import { memberOf, typeOf, write } from "./values.js";
 
-/** @typedef {import("../../../../../../clients/javascript/src/client.js").MapEntry & { errors?: import("./schemas.js").Violation[],
+/** @typedef {import("../../../../../../clients/javascript/src/client.js").MapEntry & { errors?: import("./violations.js").Violation[],
  *   pending?: import("../../../../../../clients/javascript/src/client.js").PendingStatus }} MapEntry */
 /** @typedef {{ id: string, title: string, chars: number, isNumber?: boolean }} Column */
 

@@ -1,7 +1,8 @@
 // The files in a field of a record: images are shown, and each file can be saved.
-import { attachmentsOf, parseAttachment } from "../../../../../../clients/javascript/src/copy/app/files/attachment.js";
-import { path, safeUrl } from "../../../../../../clients/javascript/src/util.js";
+import { attachmentsOf, parseAttachment } from "../../../../../../clients/javascript/src/client.js";
+import { path, safeUrl, sleep } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, saveFile } from "../../data.js";
+import { texts } from "../../texts/maps.js";
 import { formatSize } from "../../texts.js";
 import { Failure, html, useAction } from "../../ui.js";
 import { useEffect, useState } from "../../vendor/hooks.js";
@@ -33,7 +34,8 @@ async function fetchFile({ file, type, record }, signal) {
 
 /** @param {{ id: string, record: string, files: Attachment[] }} properties */
 export function Files({ id, record, files }) {
-  return html`<div id=${id} class="files">${files.map((file) => html`<${File} key=${file.file} file=${{ ...file, record }} />`)}</div>`;
+  const distinct = [...new Map(files.map((file) => [file.file, file])).values()];
+  return html`<div id=${id} class="files">${distinct.map((file) => html`<${File} key=${file.file} file=${{ ...file, record }} />`)}</div>`;
 }
 
 /** @param {{ file: Attachment }} properties */
@@ -44,27 +46,52 @@ function File({ file }) {
   return html`<figure>
     ${url && html`<img src=${url} alt=${nameOf(file)} />`}
     <figcaption>
-      <button type="button" class="link" disabled=${isRunning} onClick=${() => run(save)}>${nameOf(file)}</button>
+      <button type="button" class="link" aria-disabled=${isRunning} onClick=${() => run(save)}>${nameOf(file)}</button>
       <small class="muted">${formatSize(file.size)}</small>
-      <${Failure} error=${error} />
+      <${Failure} error=${Object(error).status === 409 ? texts.fileIncomplete : error} />
     </figcaption>
   </figure>`;
+}
+
+/** The images on the screen, by record and file. A record can name one file many times. @type {Map<string, ReturnType<typeof loadImage>>} */
+const images = new Map();
+
+/** Downloads an image until it arrives, or until `closing` aborts. @param {Attachment} file */
+function loadImage(file) {
+  const closing = new AbortController();
+  const { signal } = closing;
+  /** @returns {Promise<string>} */
+  const load = async () => {
+    while (!signal.aborted) {
+      try {
+        return await safeUrl(await fetchFile(file, signal));
+      } catch (error) {
+        if (Object(error).kind === "forbidden") break;
+        await sleep(RETRY_MS);
+      }
+    }
+    return "";
+  };
+  const url = load();
+  signal.addEventListener("abort", () => url.then(URL.revokeObjectURL));
+  return { url, closing, users: 0 };
 }
 
 /** Returns the URL of an image once it has arrived. @param {Attachment} file */
 function useImage(file) {
   const [url, setUrl] = useState("");
-  useEffect(() => () => URL.revokeObjectURL(url), [url]);
   useEffect(() => {
-    const closing = new AbortController();
-    const { signal } = closing;
-    const load = () =>
-      fetchFile(file, signal).then(
-        async (blob) => signal.aborted || setUrl(await safeUrl(blob)),
-        () => signal.aborted || setTimeout(load, RETRY_MS),
-      );
-    if (IMAGE_TYPE.test(file.type) && file.size <= MAX_IMAGE_BYTES) load();
-    return () => closing.abort();
+    if (!IMAGE_TYPE.test(file.type) || file.size > MAX_IMAGE_BYTES) return;
+    const id = JSON.stringify([file.record, file.file]);
+    const image = images.get(id) ?? loadImage(file);
+    images.set(id, image);
+    image.users++;
+    image.url.then(setUrl);
+    return () => {
+      if (--image.users > 0) return;
+      images.delete(id);
+      image.closing.abort();
+    };
   }, []);
   return url;
 }

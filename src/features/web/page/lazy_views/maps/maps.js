@@ -1,17 +1,20 @@
 // The maps under a prefix as a table. A panel beside it has one map, the conflicts, or a schema.
-import { formatJson, uuid } from "../../../../../../clients/javascript/src/util.js";
+import { formatJson } from "../../../../../../clients/javascript/src/util.js";
 import { ConflictCount } from "../../counts.js";
-import { mayManage } from "../../data.js";
+import { mayManage, onlyKey } from "../../data.js";
 import { texts } from "../../texts/maps.js";
 import { t } from "../../texts/views.js";
-import { Empty, Failure, go, html, IconButton, link, NewLink, useData } from "../../ui.js";
-import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
+import { Empty, Failure, html, link, NewLink, useData } from "../../ui.js";
+import { useLayoutEffect, useState } from "../../vendor/hooks.js";
 import { CollectionTabs } from "../data/browser.js";
 import { loadStyles } from "../styles.js";
 import { KEY } from "./columns.js";
 import { AllMapConflicts } from "./conflicts.js";
+import { parseFilter } from "./filter.js";
 import { useFolders } from "./folders.js";
-import { parseFilter, useQuery } from "./query.js";
+import { NewKey } from "./new_key.js";
+import { Panel } from "./panel.js";
+import { useQuery } from "./query.js";
 import { RecordForm } from "./record_form.js";
 import { SchemaEditor } from "./schema_editor.js";
 import { readSchemas, schemasOf } from "./schemas.js";
@@ -27,15 +30,24 @@ const SCHEMAS_PERIOD_MS = 5_000;
 await loadStyles("maps.css");
 
 /** @param {{ route: string[] }} properties */
-export default function Maps({ route: [kind = "", id = ""] }) {
+export default function Maps({ route }) {
+  if (!onlyKey) return html`<${AllMaps} route=${route} />`;
+  return html`<div class="maps only-map">
+    <h1 class="visually-hidden">${t.nav.maps}</h1>
+    <section class="detail" aria-label=${t.contacts.details}><${RecordForm} name=${onlyKey} schemas=${[]} /></section>
+  </div>`;
+}
+
+/** @param {{ route: string[] }} properties */
+function AllMaps({ route: [kind = "", id = "", conflict] }) {
   const [query, update] = useQuery();
   const stored = useData(readSchemas, [], { everyMs: SCHEMAS_PERIOD_MS, isLive: false });
   const all = stored.data ?? [];
   const schemas = schemasOf(all, query.prefix);
-  const where = parseFilter(query.filter, schemas);
+  const { where, problem } = parseFilter(query.filter, schemas);
   const rules = formatJson(all.map(({ prefix, schema }) => [prefix, schema]));
   const { rows, isLoading, isPartial, count, sample, cache } = useRecords(query, where ?? {}, schemas, rules);
-  const isEmpty = !isLoading && rows?.length === 0 && rows.isDone && !rows.error;
+  const isEmpty = where && !isLoading && rows?.length === 0 && rows.isDone && !rows.error;
   const isNarrowed = query.prefix || query.filter || query.invalid;
   const total = isLoading || count === undefined ? !rows?.error && texts.loading : texts.count(count);
   return html`<div class=${`maps ${kind ? "chosen" : ""}`}>
@@ -60,15 +72,15 @@ export default function Maps({ route: [kind = "", id = ""] }) {
         </p>
       </div>
       <${Prefixes} prefix=${query.prefix} schemas=${all} sampled=${sample.folders} update=${update} />
-      <${Failure} error=${where ? !isLoading && rows?.error : texts.badFilter} />
+      <${Failure} error=${problem ?? (!isLoading && rows?.error)} />
       ${cache?.isTruncated && html`<p class="note" role="alert">${texts.truncated}</p>`}
       ${isPartial && html`<p class="note" role="alert">${texts.partial}</p>`}
       <div class="maps-rows">
-        ${rows && html`<${Table} ...${{ rows, sample, schemas, query, update, isLoading }} selected=${kind === "id" ? id : undefined} />`}
+        ${where && rows && html`<${Table} ...${{ rows, sample, schemas, query, update, isLoading }} selected=${kind === "id" ? id : undefined} />`}
         ${isEmpty && html`<${Empty} title=${isNarrowed ? texts.noMatch : texts.empty} help=${isNarrowed ? texts.noMatchHelp : texts.emptyHelp} />`}
       </div>
       <footer>
-        <span role="status">${total}</span>
+        <span role="status">${where && total}</span>
         ${cache && html`<span class="muted">${texts.noIndex}</span>`}
         <a href=${link("maps", "conflicts")} aria-current=${kind === "conflicts" ? "page" : undefined}>${t.conflicts.title}<${ConflictCount} collection="maps" /></a>
         <label class="choice"><input type="checkbox" checked=${query.invalid} onChange=${() => update({ invalid: !query.invalid })} />${texts.onlyInvalid}</label>
@@ -78,8 +90,8 @@ export default function Maps({ route: [kind = "", id = ""] }) {
       kind &&
       html`<${Panel}>
         ${kind === "new" && html`<${NewKey} prefix=${query.prefix} />`}
-        ${kind === "id" && html`<${RecordForm} key=${id} name=${id} schemas=${schemasOf(all, id)} />`}
-        ${kind === "conflicts" && html`<${AllMapConflicts} prefix=${query.prefix} />`}
+        ${kind === "id" && html`<${RecordForm} key=${id} name=${id} schemas=${schemasOf(all, id)} chosen=${conflict} />`}
+        ${kind === "conflicts" && html`<${AllMapConflicts} schemas=${all} />`}
         ${kind === "schema" && html`<${Failure} error=${stored.error} />`}
         ${kind === "schema" && stored.data && html`<${SchemaEditor} key=${id} prefix=${id} schemas=${all} sample=${sample} changed=${stored.reload} />`}
       <//>`
@@ -128,38 +140,4 @@ function Prefixes({ prefix, schemas, sampled, update }) {
     ${choices.map((choice) => html`<button key=${choice} type="button" class="link" aria-current=${choice === prefix} onClick=${() => choose(choice)}>${choice || texts.all}</button>`)}
     ${more && html`<button key="more" type="button" class="link" onClick=${more}>${texts.morePrefixes}</button>`}
   </nav>`;
-}
-
-/** Takes the focus, and gives it back when it closes. @param {{ children: any }} properties */
-function Panel({ children }) {
-  const panel = useRef(/** @type {HTMLElement | null} */ (null));
-  const [opener] = useState(/** @type {HTMLElement | null} */ (document.activeElement));
-  useLayoutEffect(() => {
-    if (!panel.current?.contains(document.activeElement)) panel.current?.focus();
-    return () => queueMicrotask(() => document.activeElement === document.body && opener?.focus());
-  }, []);
-  const press = (/** @type {KeyboardEvent} */ event) => event.key === "Escape" && go("maps");
-  return html`<section ref=${panel} class="detail" tabindex="-1" aria-label=${t.contacts.details} onKeyDown=${press}>
-    <${IconButton} icon="close" label=${texts.close} onClick=${() => go("maps")} />
-    ${children}
-  </section>`;
-}
-
-/** Proposes a key for a new map, and opens its form. @param {{ prefix: string }} properties */
-function NewKey({ prefix }) {
-  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
-  const [key, setKey] = useState(() => prefix + uuid());
-  useLayoutEffect(() => {
-    input.current?.focus();
-    input.current?.setSelectionRange(prefix.length, key.length);
-  }, []);
-  const submit = (/** @type {SubmitEvent} */ event) => {
-    event.preventDefault();
-    go("maps", "id", key);
-  };
-  return html`<h2>${texts.add}</h2>
-    <form onSubmit=${submit}>
-      <label>${t.keys.key}<input ref=${input} required maxlength="1024" autocomplete="off" value=${key} onInput=${(/** @type {any} */ event) => setKey(event.target.value)} /></label>
-      <div class="actions"><button class="main">${t.common.add}</button></div>
-    </form>`;
 }

@@ -1,15 +1,18 @@
 // An admin writes the schema of a prefix, and can check the stored maps against it first. Others only read it.
-import { isSame } from "../../../../../../clients/javascript/src/copy/merge_patch.js";
+import { isSame } from "../../../../../../clients/javascript/src/client.js";
 import { formatJson, readJson } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, mayManage } from "../../data.js";
 import { texts } from "../../texts/maps.js";
 import { t } from "../../texts/views.js";
 import { ask, Failure, go, html, link, notify, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
-import { useState } from "../../vendor/hooks.js";
-import { formatViolation } from "./schemas.js";
+import { useRef, useState } from "../../vendor/hooks.js";
+import { useIsOpen } from "./panel.js";
+import { readSchemas } from "./schemas.js";
+import { formatPath } from "./values.js";
+import { formatViolation, pathOf } from "./violations.js";
 
-/** @typedef {{ key: string, errors: import("./schemas.js").Violation[] }} InvalidRecord */
+/** @typedef {{ key: string, errors: import("./violations.js").Violation[] }} InvalidRecord */
 
 /** A check ends when it has found more invalid maps than this. */
 const MAX_REPORTED = 100;
@@ -19,8 +22,16 @@ function parseSchema(text) {
   try {
     return readJson(text);
   } catch (error) {
-    throw new Error(`${texts.notJson} ${/** @type {Error} */ (error).message}`);
+    // Only some browsers name the line, and not for each error.
+    throw new Error(texts.notJson(/\bline (\d+) column \d+[^"]*$/.exec(String(error))?.[1]));
   }
+}
+
+/** A node names the wrong part of a schema with a JSON pointer. @param {any} error */
+function explain(error) {
+  if (error?.field !== "schema") return error;
+  const reason = String(error.message).replace(/^in the schema, /, "");
+  return texts.badSchema(reason.replace(/^\/\S*/, (path) => formatPath(pathOf({ path, reason }))));
 }
 
 /** @param {string} prefix @param {object} json */
@@ -50,24 +61,33 @@ export function SchemaEditor({ prefix: initial, schemas, sample, changed }) {
   const text = draft?.text ?? formatJson(base ?? sample.draftSchema(), 2);
   useUnsaved(() => draft && {});
 
-  const finish = () => {
-    setDraft(undefined);
+  const isOpen = useIsOpen();
+  const latest = useRef({ prefix, draft });
+  latest.current = { prefix, draft };
+
+  /** Closes the editor, unless the person has typed since the click. @param {object | undefined} schema The stored one. */
+  const finish = (schema) => {
     changed();
-    go("maps");
+    if (latest.current.prefix !== prefix) return;
+    if (latest.current.draft !== draft) return setDraft((typed) => typed && { ...typed, base: schema });
+    setDraft(undefined);
+    if (isOpen()) go("maps");
   };
   const save = async () => {
     const json = parseSchema(text);
-    if (stored && !isSame(stored.schema, base) && !(await ask(texts.confirmReplaceSchema(prefix), { yes: t.common.save })))
-      return;
+    // `stored` can be some seconds old.
+    const current = (await readSchemas()).find((schema) => schema.prefix === prefix);
+    const isUnseen = current && !isSame(current.schema, base) && !isSame(current.schema, json);
+    if (isUnseen && !(await ask(texts.confirmReplaceSchema(prefix), { yes: t.common.save, no: t.unsaved.stay }))) return;
     await grapevine.schemas.put(prefix, json);
     notify(t.common.saved);
-    finish();
+    finish(json);
   };
   const check = async () => setReport({ prefix, text, records: await findInvalid(prefix, parseSchema(text)) });
   const remove = async () => {
     if (!(await ask(texts.confirmDeleteSchema(prefix), { help: texts.deleteSchemaHelp, yes: t.common.delete }))) return;
     await grapevine.schemas.delete(prefix);
-    finish();
+    finish(undefined);
   };
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
@@ -87,13 +107,13 @@ export function SchemaEditor({ prefix: initial, schemas, sample, changed }) {
       <label>JSON Schema<textarea class="mono" rows="18" wrap="off" spellcheck=${false} readonly=${!mayManage} value=${text} onInput=${(/** @type {any} */ event) => setDraft({ text: event.target.value, base })}></textarea></label>
       ${indexes && html`<p class="muted">${texts.indexes}: ${indexes}</p>`}
       <div class="sticky">
-        <${Failure} error=${error} />
-        <div role="status">${isRunning ? texts.loading : report?.text === text && report.prefix === prefix && html`<${Report} records=${report.records} />`}</div>
+        <${Failure} error=${explain(error)} />
+        <div role="status">${isRunning ? texts.loading : report?.text === text && report.prefix === prefix && html`<${Report} records=${report.records} schema=${parseSchema(text)} />`}</div>
         ${
           mayManage &&
           html`<div class="actions">
-            <button name="check" disabled=${isRunning}>${texts.check}</button>
-            <button class="main" disabled=${isRunning}>${t.common.save}</button>
+            <button name="check" aria-disabled=${isRunning}>${texts.check}</button>
+            <button class="main" aria-disabled=${isRunning}>${t.common.save}</button>
             ${stored && html`<button type="button" class="danger" onClick=${() => run(remove)}>${t.common.delete}</button>`}
           </div>`
         }
@@ -101,11 +121,12 @@ export function SchemaEditor({ prefix: initial, schemas, sample, changed }) {
     </form>`;
 }
 
-/** @param {{ records: InvalidRecord[] }} properties */
-function Report({ records }) {
+/** @param {{ records: InvalidRecord[], schema: object }} properties */
+function Report({ records, schema }) {
   if (records.length === 0) return texts.allValid;
+  const schemas = [{ prefix: "", schema, indexes: [] }];
   return html`<p class="note">${texts.wouldBeInvalid(records.length > MAX_REPORTED ? `${MAX_REPORTED}+` : String(records.length))}</p>
     <ul class="problems">
-      ${records.slice(0, MAX_REPORTED).map(({ key, errors }) => html`<li><a class="mono" href=${link("maps", "id", key)}>${key}</a><span>${errors.map(formatViolation).join("; ")}</span></li>`)}
+      ${records.slice(0, MAX_REPORTED).map(({ key, errors }) => html`<li><a class="mono" href=${link("maps", "id", key)}>${key}</a><span>${errors.map((error) => formatViolation(error, schemas)).join("; ")}</span></li>`)}
     </ul>`;
 }

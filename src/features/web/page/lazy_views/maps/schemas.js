@@ -1,9 +1,8 @@
 // The stored schemas, as far as the page needs them for columns and forms. Only nodes validate.
-import { memberOf } from "../../../../../../clients/javascript/src/copy/merge_patch.js";
 import { grapevine, userName } from "../../data.js";
+import { memberOf } from "./values.js";
 
 /** @typedef {{ prefix: string, schema: any, indexes: { field: string, ready: boolean }[] }} StoredSchema */
-/** @typedef {{ path: string, reason: string }} Violation */
 
 /** A limited token may read none. */
 export async function readSchemas() {
@@ -32,19 +31,8 @@ export function fieldsOf(schemas) {
 
 /** Returns the keywords of all schemas for one field. @param {StoredSchema[]} schemas @param {string[]} path */
 export function propertyOf(schemas, path) {
-  const found = schemas.map(({ schema }) => path.reduce((parent, name) => memberOf(parent?.properties, name), schema));
+  const child = (/** @type {any} */ parent, /** @type {string} */ name) =>
+    memberOf(parent?.properties, name) ?? (/^\d+$/.test(name) ? parent?.items : undefined);
+  const found = schemas.map(({ schema }) => path.reduce(child, schema));
   return Object.assign({}, ...found);
-}
-
-/** Returns the names in the JSON pointer of a violation. @param {Violation} violation */
-export function pathOf({ path }) {
-  return path
-    .split("/")
-    .slice(1)
-    .map((name) => name.replaceAll("~1", "/").replaceAll("~0", "~"));
-}
-
-/** @param {Violation} violation */
-export function formatViolation(violation) {
-  return [pathOf(violation).join("."), violation.reason].filter(Boolean).join(": ");
 }

@@ -1,5 +1,5 @@
 // Sorts by a column without an index: the browser reads the matching records once, and then only those that change.
-import { compareValues } from "../../../../../../clients/javascript/src/copy/app/where.js";
+import { compareValues } from "../../../../../../clients/javascript/src/client.js";
 import { formatJson, sleep } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, LIST_WAIT_MS } from "../../data.js";
 import { cellValue } from "./columns.js";

@@ -1,5 +1,5 @@
 // The rows of the table and their number: from a node, or from the copy if no node responds.
-import { matches, parseWhere } from "../../../../../../clients/javascript/src/copy/app/where.js";
+import { matcher } from "../../../../../../clients/javascript/src/client.js";
 import { formatJson, sleep } from "../../../../../../clients/javascript/src/util.js";
 import { read, withRefused } from "../../data.js";
 import { useRows } from "../../list.js";
@@ -59,21 +59,21 @@ export function useRecords(query, where, schemas, rules) {
 
   const [isPartial, setIsPartial] = useState(false);
   const readPage = useMemo(() => {
+    const matches = matcher(where);
     /** @type {(cursor: string | null) => Promise<Page>} */
     const fromNode = async (cursor) => {
       const paging = { order, descending: descending || undefined, cursor, limit: cursor ? MORE_ROWS : FIRST_ROWS };
       const page = cache
         ? { items: sortRecords(await cache.read(), query), next: null }
         : await requestPage({ ...selection, ...paging });
-      return withRefused("maps", page, cursor, ({ key, fields }) => key.startsWith(prefix) && matches(parseWhere(where), fields));
+      return withRefused("maps", page, cursor, ({ key, fields }) => key.startsWith(prefix) && matches(fields));
     };
     /** @type {(copy: import("../../../../../../clients/javascript/src/client.js").LocalCopy) => Promise<Page>} */
     const fromCopy = async (copy) => {
-      const conditions = parseWhere(where);
       const records = (await copy.list("maps", prefix)).map(({ value, pending }) => ({ ...value, pending }));
       return {
         items: sortRecords(
-          records.filter(({ fields }) => matches(conditions, fields)),
+          records.filter(({ fields }) => matches(fields)),
           query,
         ),
         next: null,
