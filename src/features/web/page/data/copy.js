@@ -4,7 +4,7 @@
 // unsent edits of that user. A copy without collections, the *outbox*, sends them.
 import { preload, reloadWhenServed } from "./modules.js";
 import { changes, emitChange, grapevine, scoped, storedToken } from "./node.js";
-import { identity } from "./rights.js";
+import { identity, rights } from "./rights.js";
 
 /** @import { CopyOptions, CopyState, Edit, LocalCopy, ReadValue, StoredCopy } from "../../../../../clients/javascript/src/client.js" */
 /** @typedef {typeof import("../../../../../clients/javascript/src/client.js")} Client */
@@ -103,7 +103,9 @@ export function openCopy() {
   return replaceCopy(async (_, open) => {
     // A copy of the contacts is of no use without their views, so these come first.
     const downloadAfter = preload("contacts/contact", "contacts/contact_form");
-    const opened = await open({ maxEntities: MAX_COPIED, downloadAfter });
+    // A node would refuse each request for another collection. No copy has topics.
+    const collections = rights.collection ? [rights.collection].filter((name) => name !== "topics") : undefined;
+    const opened = await open({ maxEntities: MAX_COPIED, collections, downloadAfter });
     if (!opened) return;
     [copy, copyId, copyError] = [opened, opened.id, undefined];
     let { isOnline } = opened.state;
