@@ -1,8 +1,9 @@
 // The two panes of the views of counters, keys, sets and topics. The left pane lists the items whose names have a
 // prefix. The right pane shows the selected item, or a form for a new one.
 import { ConflictCount } from "../../counts.js";
-import { DATA, mayOpen } from "../../data.js";
+import { DATA, mayOpen, onlyKey } from "../../data.js";
 import { List, useRows } from "../../list.js";
+import { texts as dataTexts } from "../../texts/data.js";
 import { t } from "../../texts/views.js";
 import { Empty, Failure, go, html, Icon, link, NewLink } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
@@ -15,6 +16,7 @@ const MAX_NAME = { counters: 1_024, keys: 1_024, sets: 512, topics: 128 };
  * @property {keyof typeof MAX_NAME} name The view. Its texts have the same name.
  * @property {string[]} route `["id", ID]` for an item, `["new"]` for the form, or `[]`.
  * @property {(prefix: string, cursor: string | null) => Promise<{ items: any[], next: string | null }>} read
+ * @property {(reload: () => void) => () => void} [subscribe] Follows the changes of the list. The default is `onChange`.
  * @property {(item: any) => string} idOf
  * @property {(item: any) => any} detail What is shown to the right of an item in the list.
  * @property {any} Item The view of an item. Its `name` is the id.
@@ -23,19 +25,22 @@ const MAX_NAME = { counters: 1_024, keys: 1_024, sets: 512, topics: 128 };
 
 /** @param {BrowserProperties} properties */
 export function Browser(properties) {
-  const [mode] = properties.route;
-  return html`<div class=${`split ${mode ? "chosen" : ""}`}>
-    <h1 class="visually-hidden">${t.nav[properties.name]}</h1>
+  const { name, route, Item } = properties;
+  const title = html`<h1 class="visually-hidden">${t.nav[name]}</h1>`;
+  // A token for one key has nothing to list.
+  if (onlyKey) return html`${title}<section class="detail single"><${Item} name=${onlyKey} /></section>`;
+  return html`<div class=${`split ${route[0] ? "chosen" : ""}`}>
+    ${title}
     <${ListPane} ...${properties} />
     <${DetailPane} ...${properties} />
   </div>`;
 }
 
 /** @param {BrowserProperties} properties */
-function ListPane({ name, route: [mode, id = ""], read, idOf, detail }) {
+function ListPane({ name, route: [mode, id = ""], read, subscribe, idOf, detail }) {
   const texts = t[name];
   const [prefix, setPrefix] = useState("");
-  const rows = useRows((cursor) => read(prefix, cursor), [prefix]);
+  const rows = useRows((cursor) => read(prefix, cursor), [prefix], subscribe);
   const isEmpty = rows && rows.length === 0 && rows.isDone && !rows.error;
   const row = (/** @type {any} */ item) =>
     html`<span class="row-name mono">${idOf(item)}</span><span class="row-value">${detail(item)}</span>`;
@@ -52,7 +57,7 @@ function ListPane({ name, route: [mode, id = ""], read, idOf, detail }) {
     </header>
     ${name !== "topics" && html`<${CollectionTabs} current=${name} />`}
     ${rows && html`<${Failure} error=${rows.error} />`}
-    ${isEmpty && html`<${Empty} title=${texts.empty} help=${texts.emptyHelp} />`}
+    ${isEmpty && html`<${Empty} title=${prefix ? dataTexts.noMatch : texts.empty} help=${prefix ? dataTexts.noMatchHelp : texts.emptyHelp} />`}
     ${
       rows &&
       rows.length > 0 &&

@@ -1,30 +1,40 @@
 // The buttons that add to a number, and take from it.
 import { mayWrite } from "../../data.js";
+import { texts } from "../../texts/data.js";
 import { t } from "../../texts/views.js";
-import { html, Icon } from "../../ui.js";
-import { useState } from "../../vendor/hooks.js";
+import { Failure, html, Icon, useAction } from "../../ui.js";
+import { useRef } from "../../vendor/hooks.js";
 
-/** @param {{ count: (change: number) => void, isRunning: boolean }} properties */
-export function CountButtons({ count, isRunning }) {
-  const [text, setText] = useState("1");
+/** JavaScript stores each such number exactly. */
+const AMOUNT = /^0*[1-9]\d{0,14}$/;
+
+/** @param {{ count: (change: number) => Promise<unknown> }} properties */
+export function CountButtons({ count }) {
+  const { run, isRunning, error } = useAction();
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   if (!mayWrite) return null;
-  const by = Math.max(1, Math.floor(Number(text)) || 1);
-  const button = (/** @type {"plus" | "minus"} */ icon, /** @type {string} */ label, /** @type {number} */ change) => {
-    const kind = icon === "plus" ? "main square" : "square";
-    return html`<button type="button" class=${kind} aria-label=${label} disabled=${isRunning} onClick=${() => count(change)}>
+  const add = (/** @type {number} */ sign) => {
+    const amount = input.current?.value ?? "";
+    if (AMOUNT.test(amount)) return count(sign * Number(amount));
+    input.current?.focus();
+    throw new Error(texts.wholeNumber);
+  };
+  // A button with `disabled` would lose the focus.
+  const button = (/** @type {"plus" | "minus"} */ icon, /** @type {string} */ label, /** @type {number} */ sign) =>
+    html`<button
+      type="button"
+      class=${sign > 0 ? "main square" : "square"}
+      data-repeats
+      aria-label=${label}
+      aria-disabled=${isRunning}
+      onClick=${() => run(() => add(sign))}
+    >
       <${Icon} name=${icon} />
     </button>`;
-  };
   return html`<div class="count">
-    ${button("minus", t.counters.decrement, -by)}
-    <input
-      type="number"
-      min="1"
-      step="1"
-      aria-label=${t.counters.by}
-      value=${text}
-      onInput=${(/** @type {any} */ event) => setText(event.target.value)}
-    />
-    ${button("plus", t.counters.increment, by)}
-  </div>`;
+      ${button("minus", t.counters.decrement, -1)}
+      <input ref=${input} type="number" min="1" step="1" aria-label=${t.counters.by} defaultValue="1" />
+      ${button("plus", t.counters.increment, 1)}
+    </div>
+    <${Failure} error=${error} />`;
 }

@@ -36,19 +36,11 @@ function CounterView({ name }) {
     );
     return /** @type {Counter | undefined} */ (items.find((counter) => counter.key === name));
   };
-  const { data, error, reload } = useData(read, [name]);
+  const { data, error, isLoaded, reload } = useData(read, [name]);
   const { data: tallies } = useData(() => grapevine.counters.tallies(name), [name]);
-  const { run, isRunning, error: failure } = useAction();
-  const count = (/** @type {number} */ change) =>
-    run(async () => {
-      await now(() => grapevine.counters.increment(name, change), {
-        collection: "counters",
-        key: name,
-        op: "increment",
-        by: change,
-      });
-      reload();
-    });
+  const { run, error: failure } = useAction();
+  const count = (/** @type {number} */ by) =>
+    now(() => grapevine.counters.increment(name, by), { collection: "counters", key: name, op: "increment", by }).then(reload);
   const reset = async () => {
     if (await ask(t.counters.confirmReset(name), { yes: t.counters.reset })) await grapevine.counters.reset(name).then(reload);
   };
@@ -57,9 +49,9 @@ function CounterView({ name }) {
     await deleteOpenItem(() => grapevine.counters.delete(name), "counters");
   };
   return html`<h2 class="mono">${name}</h2>
-    <p class="big-value" aria-live="polite">${data || !error ? formatNumber(data?.value ?? 0) : "–"}</p>
-    <${Failure} error=${error ?? failure} />
-    <${CountButtons} count=${count} isRunning=${isRunning} />
+    <p class="big-value" aria-live="polite">${data || (isLoaded && !error) ? formatNumber(data?.value ?? 0) : "–"}</p>
+    <${Failure} error=${failure ?? error} />
+    <${CountButtons} count=${count} />
     ${
       tallies &&
       tallies.items.length > 0 &&

@@ -1,11 +1,13 @@
 // Sets: members that every node can add and remove.
 import { grapevine, list, mayWrite, now, read } from "../../data.js";
+import { texts } from "../../texts/data.js";
 import { t } from "../../texts/views.js";
 import { formatNumber } from "../../texts.js";
-import { ask, deleteOpenItem, Failure, html, IconButton, useAction, useData } from "../../ui.js";
+import { ask, deleteOpenItem, Failure, html, IconButton, notify, useAction, useData } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
-import { useRef, useState } from "../../vendor/hooks.js";
+import { useState } from "../../vendor/hooks.js";
 import { Browser } from "./browser.js";
+import { useEntry } from "./entry.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").SetMember} Member */
 
@@ -49,30 +51,23 @@ function readSet(name, count) {
   });
 }
 
+/** @param {string} key @param {"add" | "remove"} change @param {Member} member */
+function changeSet(key, change, member) {
+  const patch = { [change]: [member] };
+  return now(() => grapevine.sets.patch(key, patch), { collection: "sets", key, op: "patch", patch });
+}
+
 /** @param {{ name: string }} properties */
 function SetView({ name }) {
   const [count, setCount] = useState(STEP);
   const { data, error } = useData(() => readSet(name, count), [name, count]);
-  const { run, isRunning, error: failure } = useAction();
-  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const { run, error: failure } = useAction();
+  const entry = useEntry((member) => changeSet(name, "add", member));
   useUnsaved(() => {
-    const member = input.current?.value;
+    const [member] = entry.unsavedTexts();
     return member ? { edit: { collection: "sets", key: name, op: "patch", patch: { add: [member] } } } : undefined;
   });
   if (!data) return html`<${Failure} error=${error} />`;
-  const add = (/** @type {SubmitEvent} */ event) => {
-    event.preventDefault();
-    const form = /** @type {HTMLFormElement} */ (event.target);
-    const member = String(new FormData(form).get("member"));
-    run(async () => {
-      await now(() => grapevine.sets.add(name, member), { collection: "sets", key: name, op: "patch", patch: { add: [member] } });
-      form.reset();
-    });
-  };
-  const remove = (/** @type {Member} */ member) =>
-    run(() =>
-      now(() => grapevine.sets.remove(name, member), { collection: "sets", key: name, op: "patch", patch: { remove: [member] } }),
-    );
   const clear = async () => {
     if (!(await ask(t.sets.confirmDelete(name), { yes: t.common.delete }))) return;
     await deleteOpenItem(() => grapevine.sets.delete(name), "sets");
@@ -81,20 +76,17 @@ function SetView({ name }) {
     <p class="muted">${t.sets.members(data.size)}</p>
     ${
       mayWrite &&
-      html`<form class="entry" onSubmit=${add}>
-        <input ref=${input} name="member" required placeholder=${t.sets.member} aria-label=${t.sets.member} autocomplete="off" />
-        <button class="main" disabled=${isRunning}>${t.common.add}</button>
+      html`<form onSubmit=${entry.submit}>
+        <div class="entry">
+          <input ref=${entry.field} required autofocus=${data.size === 0} placeholder=${t.sets.member} aria-label=${t.sets.member} autocomplete="off" />
+          <button class="main">${t.common.add}</button>
+        </div>
+        ${entry.progress}${entry.failures}
       </form>`
     }
-    <${Failure} error=${error ?? failure} />
+    <${Failure} error=${failure ?? error} />
     <ul class="members">
-      ${data.members.map((member) => {
-        const text = typeof member === "string" ? member : JSON.stringify(member);
-        return html`<li key=${text}>
-          <span class="mono">${text}</span>
-          ${mayWrite && html`<${IconButton} icon="close" label=${`${t.common.remove}: ${text}`} onClick=${() => remove(member)} />`}
-        </li>`;
-      })}
+      ${data.members.map((member) => html`<${MemberRow} key=${JSON.stringify(member)} name=${name} member=${member} />`)}
     </ul>
     ${
       data.size > data.members.length &&
@@ -107,4 +99,19 @@ function SetView({ name }) {
         <button type="button" class="danger" onClick=${() => run(clear)}>${t.common.delete}</button>
       </div>`
     }`;
+}
+
+/** @param {{ name: string, member: Member }} properties */
+function MemberRow({ name, member }) {
+  const { run, isRunning, error } = useAction();
+  const text = typeof member === "string" ? member : JSON.stringify(member);
+  const remove = async () => {
+    await changeSet(name, "remove", member);
+    notify(texts.removed(text), { label: t.common.undo, act: () => changeSet(name, "add", member) });
+  };
+  return html`<li>
+    <span class="mono">${text}</span>
+    <${Failure} error=${error} />
+    ${mayWrite && html`<${IconButton} icon="close" label=${`${t.common.remove}: ${text}`} aria-disabled=${isRunning} onClick=${() => run(remove)} />`}
+  </li>`;
 }
