@@ -35,8 +35,7 @@ export default function Merge({ route: [, ...ids] }) {
     try {
       for (const other of others) await grapevine.contacts.merge(id, other);
     } catch (error) {
-      // This fails for the contacts that were not merged yet, which must not stop it for the others.
-      for (const other of others.toReversed()) await grapevine.contacts.unmerge(id, other).catch(() => {});
+      await undo().catch(() => {});
       hasMergeBegun.current = false;
       throw error;
     }
