@@ -2,6 +2,7 @@
 import { uuid } from "../../../../../../clients/javascript/src/util.js";
 import { useSummary } from "../../counts.js";
 import { copy, edit, grapevine, isUnreachable, listContacts, mayWrite, saveFile } from "../../data.js";
+import { attempt } from "../../errors.js";
 import { t } from "../../texts/views.js";
 import { ask, describe, go, html, IconButton, notify, useAction } from "../../ui.js";
 import { useEffect, useRef, useState } from "../../vendor/hooks.js";
@@ -28,7 +29,8 @@ export default function Selection({ selection, query, check, close }) {
   const [isGrouping, setGrouping] = useState(false);
   const { run: runAction, isRunning } = useAction();
   // The bar has no room for an error.
-  const run = (/** @type {() => Promise<unknown>} */ act) => runAction(() => act().catch((error) => notify(describe(error))));
+  const run = (/** @type {() => Promise<unknown>} */ act) =>
+    runAction(() => attempt(act).catch((error) => notify(describe(error))));
   const current = useCurrent({ selection, query });
   /** Ends the selection, unless the person has selected more while a node responded. */
   const finish = () => (current.current?.selection === selection ? close() : current.current && check(contacts, false));

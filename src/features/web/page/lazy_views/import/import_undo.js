@@ -1,5 +1,6 @@
 // The imports that can be undone, and the result of an undo.
 import { grapevine } from "../../data.js";
+import { attempt } from "../../errors.js";
 import { texts } from "../../texts/import.js";
 import { t } from "../../texts/views.js";
 import { formatNumber } from "../../texts.js";
@@ -34,7 +35,7 @@ async function undoImport(id, name) {
   if (!(await ask(texts.confirmUndo(name), { help: texts.undoHelp, yes: texts.undo })) || lastUndo?.isRunning) return;
   setUndo({ name, isRunning: true });
   try {
-    setUndo({ name, result: await grapevine.contacts.undoImport(id) });
+    setUndo({ name, result: await attempt(() => grapevine.contacts.undoImport(id)) });
     refreshAfterUndo();
   } catch (error) {
     setUndo({ name, error });
