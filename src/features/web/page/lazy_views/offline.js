@@ -6,6 +6,7 @@ import { chooseLanguage, LANGUAGES, language } from "../texts.js";
 import { Ago, Empty, Failure, html, link, nameOfCollection, useCopyState, useData, useLatest } from "../ui.js";
 import { useEffect, useState } from "../vendor/hooks.js";
 import { Value } from "./contacts/conflicts.js";
+import { readFieldError } from "./contacts/field_error.js";
 import { patchRows } from "./maps/values.js";
 import { Discard } from "./pending.js";
 
@@ -78,7 +79,8 @@ async function sendAgain(changes) {
 /** @param {{ change: PendingChange }} properties */
 function Card({ change }) {
   const { collection, key, state, edits, refusal } = change;
-  const reason = refusal && describeRefusal(refusal);
+  const wrongField = refusal && collection === "contacts" && readFieldError(refusal.reason);
+  const reason = wrongField ? `${t.offline.rejected} ${wrongField.message}` : refusal && describeRefusal(refusal);
   // A change that is set aside is on no record, so the person cannot correct it there.
   const href =
     state === "refused" && { contacts: link("contacts", "id", key, "edit"), maps: link("maps", "id", key) }[collection];

@@ -1,5 +1,5 @@
 // The form for a new contact, and for an edit of one.
-import { applyEdits } from "../../../../../../clients/javascript/src/copy/edits.js";
+
 import { uuid } from "../../../../../../clients/javascript/src/util.js";
 import { describeRefusal, edit } from "../../data.js";
 import { t } from "../../texts/views.js";
@@ -7,6 +7,7 @@ import { formatBirthday } from "../../texts.js";
 import { describe, Failure, go, html, link, notify, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useRef, useState } from "../../vendor/hooks.js";
+import { applyEdits } from "../client.js";
 import { useFieldError } from "../form_fields.js";
 import { useCurrent } from "../use_current.js";
 import { readBirthday } from "./birthday.js";
