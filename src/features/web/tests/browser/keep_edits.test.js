@@ -91,6 +91,7 @@ test("the other forms ask too, and all keep their text if a colleague deletes wh
     await click(page, "Keep editing");
     assert.equal(await field(page, name).inputValue(), "typed");
     await click(page, "Save");
+    if (key === "motto") await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
     // An edit does not bring back a deleted map. It is a conflict until somebody keeps it.
     if (key === "ship") await page.locator(".card", { hasText: "typed" }).getByRole("button", { name: "Keep this one" }).click();
     await row.waitFor();

@@ -3,7 +3,7 @@ import { attempt } from "../../errors.js";
 import { texts } from "../../texts/data.js";
 import { t } from "../../texts/views.js";
 import { describe, Failure, html, notify } from "../../ui.js";
-import { useRef, useState } from "../../vendor/hooks.js";
+import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
 
 /** @typedef {{ text: string, error: unknown }} FailedText */
 
@@ -18,6 +18,14 @@ export function useEntry(send) {
   const [sendingCount, setSendingCount] = useState(0);
   const [error, setError] = useState(/** @type {unknown} */ (undefined));
   const [failed, setFailed] = useState(/** @type {FailedText[]} */ ([]));
+  const isSending = sendingCount > 0;
+  // The queue outlasts this view, but not the tab.
+  useLayoutEffect(() => {
+    if (!isSending) return;
+    const warn = (/** @type {Event} */ event) => event.preventDefault();
+    addEventListener("beforeunload", warn);
+    return () => removeEventListener("beforeunload", warn);
+  }, [isSending]);
 
   const keep = (/** @type {FailedText} */ { text, error }) => {
     // The view has closed.
@@ -51,7 +59,7 @@ export function useEntry(send) {
     submit,
     /** Returns the texts that leaving the view would lose. */
     unsavedTexts: () => [field.current?.value ?? "", ...failed.map(({ text }) => text)].filter((text) => text.trim()),
-    progress: html`<progress class="sending" aria-label=${texts.sending} aria-busy=${sendingCount > 0}></progress>`,
+    progress: html`<div class="sending">${isSending && html`<progress aria-label=${texts.sending}></progress>`}</div>`,
     failures: html`<${Failure} error=${error} />
       ${failed.map(
         (entry) => html`<div class="failure stack" role="alert">

@@ -115,6 +115,7 @@ function Post({ topic, added, autofocus }) {
       />
       <textarea
         ref=${entry.field}
+        name="body"
         rows="1"
         required
         autofocus=${autofocus}
