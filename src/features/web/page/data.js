@@ -13,4 +13,3 @@ export { readStatus } from "./data/status.js";
 /** @typedef {import("../../../../clients/javascript/src/client.js").Edit} Edit */
 /** @typedef {import("../../../../clients/javascript/src/client.js").PendingChange} PendingChange */
 /** @template T @typedef {import("../../../../clients/javascript/src/client.js").Page<T>} Page */
-export const hasOldCopy = false;

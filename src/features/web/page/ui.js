@@ -1,7 +1,7 @@
 // The parts that every view is made of.
 
 import { sleep, throttle } from "../../../../clients/javascript/src/util.js";
-import { changes, hasOldCopy, mayWrite, outbox, viewOf } from "./data.js";
+import { changes, mayWrite, outbox, viewOf } from "./data.js";
 import { attempt, describe } from "./errors.js";
 import "./input.js";
 import { formatAgo, formatTime, t } from "./texts.js";
@@ -270,7 +270,6 @@ export function Overlay() {
       clearTimeout(timer);
       timer = Number(setTimeout(() => setToast(undefined), detail.action ? ACTION_TOAST_MS : TOAST_MS));
     });
-    if (hasOldCopy) notify(t.state.oldCopy);
   }, []);
   useEffect(() => {
     if (!confirmation) return;

@@ -6,7 +6,7 @@ import { emitChange, grapevine, isUnreachable } from "./node.js";
 import { pendingChange } from "./reads.js";
 import { isOffline } from "./status.js";
 
-/** @import { Edit, GrapevineError, ReadValue, Refusal } from "../../../../../clients/javascript/src/client.js" */
+/** @import { Edit, GrapevineError, LocalCopy, ReadValue, Refusal } from "../../../../../clients/javascript/src/client.js" */
 
 /** The maximum wait of a form for the result of its edit. A later result is shown as a message. */
 export const EDIT_WAIT_MS = 3_000;
@@ -21,10 +21,18 @@ export async function edit(change, seen) {
   if (!keepsCopy) return editWithoutCopy(change, seen);
   const opened = await openedCopy();
   if (!opened) throw new Error(t.errors.storage);
-  await opened.edit(change, seen);
+  await store(opened, change, seen);
   if (isOffline()) return undefined;
   await Promise.race([opened.sync().catch(() => {}), sleep(EDIT_WAIT_MS)]);
   return (await pendingChange(change.collection, change.key))?.refusal;
+}
+
+/** @param {LocalCopy} opened @param {Edit} change @param {ReadValue} [seen] */
+function store(opened, change, seen) {
+  return opened.edit(change, seen).catch((error) => {
+    // The copy names the limit that an edit exceeds. The page hides the text of other exceptions.
+    throw error instanceof RangeError ? new Error(error.message) : error;
+  });
 }
 
 /** @param {Edit} change @param {ReadValue} [seen] @returns {Promise<undefined>} */
@@ -52,7 +60,7 @@ export function describeRefusal({ kind, reason }) {
  * @param {Edit} edit
  */
 export async function now(act, edit) {
-  if (copy && isOffline()) return void (await copy.edit(edit));
+  if (copy && isOffline()) return void (await store(copy, edit));
   try {
     await act();
   } catch (error) {
@@ -60,6 +68,6 @@ export async function now(act, edit) {
     const isCount = edit.collection === "counters" && /** @type {GrapevineError} */ (error).mayHaveHappened;
     const opened = isUnreachable(error) && !isCount && (await openedCopy());
     if (!opened) throw error;
-    await opened.edit(edit);
+    await store(opened, edit);
   }
 }

@@ -65,8 +65,8 @@ export function Field({ name, field, value, draft, schemas, errors, isRunning, a
         hasButtons &&
         !choices &&
         (Number.isSafeInteger(before) || typeof before === "bigint") &&
-        html`<${IconButton} icon="minus" label=${t.counters.decrement} aria-disabled=${isRunning} onClick=${() => add(-1)} />
-          <${IconButton} icon="plus" label=${t.counters.increment} aria-disabled=${isRunning} onClick=${() => add(1)} />`
+        html`<${IconButton} icon="minus" data-repeats label=${t.counters.decrement} aria-disabled=${isRunning} onClick=${() => add(-1)} />
+          <${IconButton} icon="plus" data-repeats label=${t.counters.increment} aria-disabled=${isRunning} onClick=${() => add(1)} />`
       }
       ${hasButtons && html`<${IconButton} icon="trash" label=${`${t.common.remove}: ${field}`} onClick=${() => type(undefined)} />`}
     </div>
