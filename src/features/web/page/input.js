@@ -4,6 +4,8 @@
 let firstControl = null;
 /** True if the focus was last in a form, and the person has not moved it away. */
 let wasInForm = false;
+/** The field in which the person has typed since their last click, Enter or change of the view. @type {EventTarget | null} */
+let typingField = null;
 
 const isInForm = (/** @type {Event} */ event) => Boolean(/** @type {Element} */ (event.target).closest("form"));
 const controlOf = (/** @type {Event} */ event) => /** @type {Element} */ (event.target).closest("button, a");
@@ -36,6 +38,7 @@ function onMouseDown(event) {
 
 /** An Enter key that stays down would press "Delete", and then confirm the question. @param {KeyboardEvent} event */
 function onKeyDown(event) {
+  if (event.key === "Enter") typingField = null;
   if (event.repeat && event.key === "Enter" && !(event.target instanceof HTMLTextAreaElement)) ignore(event);
 }
 
@@ -45,16 +48,16 @@ function onKeyDown(event) {
  * @param {KeyboardEvent} event
  */
 function shieldTyping(event) {
-  const isFormInUse = wasInForm && document.querySelector("main form");
+  const isFormInUse = wasInForm && document.querySelector("main form, .chosen .detail:not(:has(h2))");
   const isFormRoute = /^#\/\w+\/(new|id\/[^/]+\/edit)(\?|$)/.test(location.hash);
   if (event.key?.length === 1 && (isFormInUse || isFormRoute)) event.stopPropagation();
 }
 
-/** A browser honors `autofocus` only once for each document. @param {MutationRecord[]} records */
+/** A browser honors `autofocus` only once for each document. A form that arrives late must not interrupt typing. @param {MutationRecord[]} records */
 function focusNewField(records) {
   const elements = records.flatMap(({ addedNodes }) => [...addedNodes]).filter((node) => node instanceof HTMLElement);
   const field = elements.map((node) => (node.autofocus ? node : node.querySelector("[autofocus]"))).find(Boolean);
-  if (field instanceof HTMLElement) field.focus();
+  if (field instanceof HTMLElement && typingField !== document.activeElement) field.focus();
 }
 
 addEventListener("click", onClick, true);
@@ -62,4 +65,6 @@ addEventListener("mousedown", onMouseDown, true);
 addEventListener("keydown", onKeyDown, true);
 for (const type of ["focusin", "mousedown"]) document.addEventListener(type, (event) => (wasInForm = isInForm(event)));
 document.addEventListener("keydown", shieldTyping);
+addEventListener("input", (event) => (typingField = event.target), true);
+for (const type of ["click", "hashchange"]) addEventListener(type, () => (typingField = null), true);
 new MutationObserver(focusNewField).observe(document.body, { childList: true, subtree: true });

@@ -3,10 +3,10 @@
 // An admin's token opens all data. So the page keeps no copy for it, unless the person chooses one. The device may still have
 // unsent edits of that user. A copy without collections, the *outbox*, sends them.
 import { preload, reloadWhenServed } from "./modules.js";
-import { changes, emitChange, grapevine, scoped, storedToken } from "./node.js";
+import { changes, emitChange, grapevine, NODE_URL, scoped, storedToken } from "./node.js";
 import { identity, rights } from "./rights.js";
 
-/** @import { CopyOptions, CopyState, Edit, LocalCopy, ReadValue, StoredCopy } from "../../../../../clients/javascript/src/client.js" */
+/** @import { CopyOptions, CopyState, Edit, Identity, LocalCopy, ReadValue, StoredCopy } from "../../../../../clients/javascript/src/client.js" */
 /** @typedef {typeof import("../../../../../clients/javascript/src/client.js")} Client */
 /**
  * @typedef {object} TokenStore
@@ -19,6 +19,8 @@ const MAX_COPIED = 20_000;
 const NAME = scoped("grapevine");
 /** The key in `localStorage` for the id of the last user's copy. */
 const LAST_COPY = scoped("database");
+/** The key for the id of a copy that must still be cleared. A reload can come before the client has loaded. */
+const UNCLEARED_COPY = scoped("uncleared");
 
 /** The copy for work without a network, once it is open. @type {LocalCopy | undefined} */
 export let copy;
@@ -31,6 +33,8 @@ export let copyError;
 
 /** The id of the copy of this tab. It outlasts a sign-out, for the drafts. @type {string | undefined} */
 let copyId;
+/** The user of that copy, who is known before it has an id. @type {{ token: string, identity: Identity } | undefined} */
+let user;
 /** The changes of the copy run one after the other. Only the last one opens a copy. @type {Promise<void>} */
 let lastChange = Promise.resolve();
 let changeCount = 0;
@@ -68,6 +72,7 @@ function replaceCopy(change) {
   closeCopy();
   const number = changeCount;
   const run = async (/** @type {Client} */ client) => {
+    await finishClearing(client);
     const openNow = async (/** @type {CopyOptions} */ options) => {
       const opened = await client.LocalCopy.open(grapevine, { ...options, name: NAME, identity: identity() });
       if (number !== changeCount) return void opened.close();
@@ -98,8 +103,18 @@ function replaceCopy(change) {
   return lastChange;
 }
 
+/** @param {Client} client */
+async function finishClearing({ StoredCopy }) {
+  const id = localStorage.getItem(UNCLEARED_COPY);
+  if (!id) return;
+  // After an error, the next change tries again.
+  const forget = () => localStorage.removeItem(UNCLEARED_COPY);
+  await new StoredCopy(id).clear().then(forget, () => {});
+}
+
 /** Opens the copy of the user. */
 export function openCopy() {
+  user = { token: grapevine.token, identity: identity() };
   return replaceCopy(async (_, open) => {
     // A copy of the contacts is of no use without their views, so these come first.
     const downloadAfter = preload("contacts/contact", "contacts/contact_form");
@@ -124,7 +139,7 @@ export function openCopy() {
 export function dropCopy(tokens) {
   const { token } = grapevine;
   const previous = copyId;
-  [keepsCopy, copyId] = [false, undefined];
+  [keepsCopy, copyId, user] = [false, undefined, undefined];
   subscription ??= grapevine.watch({}, emitChange, { onState: emitChange, onGap: emitChange });
   return replaceCopy(async ({ StoredCopy }) => {
     // A copy from before the first token can be in another database than that of the user.
@@ -165,18 +180,30 @@ function openOutbox(stored, tokens, hasRows) {
 export function clearCopy() {
   subscription?.close();
   subscription = undefined;
-  return replaceCopy(async () => (await lastCopy()).clear());
+  localStorage.setItem(UNCLEARED_COPY, lastCopyId());
+  return replaceCopy(async () => {});
 }
+
+const lastCopyId = () => copyId ?? localStorage.getItem(LAST_COPY) ?? NAME;
 
 /** Returns the copy of the user who was signed in last. */
 export async function lastCopy() {
   const { StoredCopy } = await loadClient();
-  return new StoredCopy(copyId ?? localStorage.getItem(LAST_COPY) ?? NAME);
+  return new StoredCopy(lastCopyId());
 }
 
 /** Keeps the content of a form for the user whose access has just ended. @param {Edit} edit @param {ReadValue} [read] */
 export async function saveDraft(edit, read) {
-  if (!keepsCopy || !copyId) return;
+  if (!user) return;
+  const { token, identity } = user;
+  if (!copyId) {
+    // The access has ended before the copy could open. Opening it gives the user a database of their own.
+    const { Grapevine, LocalCopy } = await loadClient();
+    const opened = await LocalCopy.open(new Grapevine({ nodes: NODE_URL, token }), { name: NAME, identity, collections: [] });
+    copyId = opened.id;
+    opened.close();
+    localStorage.setItem(LAST_COPY, lastCopyId());
+  }
   await (await lastCopy()).saveDraft(edit, read);
   emitChange();
 }

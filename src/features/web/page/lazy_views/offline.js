@@ -1,6 +1,17 @@
 // Work without a network: whether it is possible here, what waits, and what was refused.
 import { formatJson } from "../../../../../clients/javascript/src/util.js";
-import { changes, chooseCopy, describeRefusal, grapevine, isAdmin, isCopyChosen, keepsCopy, mayWrite, outbox } from "../data.js";
+import {
+  changes,
+  chooseCopy,
+  copyError,
+  describeRefusal,
+  grapevine,
+  isAdmin,
+  isCopyChosen,
+  keepsCopy,
+  mayWrite,
+  outbox,
+} from "../data.js";
 import { t } from "../texts/views.js";
 import { chooseLanguage, LANGUAGES, language } from "../texts.js";
 import { Ago, Empty, Failure, html, link, nameOfCollection, useCopyState, useData, useLatest } from "../ui.js";
@@ -19,13 +30,13 @@ export default function Device() {
   const waiting = items.filter(({ refusal }) => !refusal);
   const cards = (/** @type {PendingChange[]} */ changes) =>
     html`<ul class="cards">${changes.map((change) => html`<${Card} key=${`${change.state} ${change.edits[0].seq}`} change=${change} />`)}</ul>`;
-  const hasCopy = useLatest(changes, "state", () => keepsCopy);
+  const hasCopy = useLatest(changes, "state", () => keepsCopy && !copyError);
   const isReady = hasCopy && isSecureContext && Boolean(navigator.serviceWorker);
   const [summary, help] = isReady
     ? [t.offline.ready, t.offline.copy]
     : hasCopy
       ? [t.offline.insecure, t.offline.insecureHelp]
-      : [t.offline.noCopy, t.offline.noCopyHelp];
+      : [t.offline.noCopy, keepsCopy ? "" : t.offline.noCopyHelp];
   return html`<div class="page">
     <header class="page-head">
       <h1>${t.offline.title}</h1>

@@ -426,6 +426,7 @@ export default {
     confirmRevoke: (/** @type {string} */ name) => `Revoke the token “${name}”?`,
     confirmRevokeHelp: "Programs that use it are refused at once.",
     revokeOwn: "You are signed in with this token, so you will be signed out.",
+    lastPermanentAdmin: "All other admin tokens expire. Create another one before they do.",
     lastAdmin:
       "This is the last valid admin token. Create another one first. Otherwise you must stop a node and run “grapevine token new --role admin --data DIR” to get one.",
     own: "yours",

@@ -421,6 +421,7 @@ export default {
     confirmRevoke: (name) => `Thu hồi mã “${name}”?`,
     confirmRevokeHelp: "Các chương trình dùng mã này sẽ bị từ chối ngay.",
     revokeOwn: "Bạn đang đăng nhập bằng mã này, nên bạn sẽ bị đăng xuất.",
+    lastPermanentAdmin: "Mọi mã quản trị khác đều sẽ hết hạn. Hãy tạo mã mới trước khi chúng hết hạn.",
     lastAdmin:
       "Đây là mã quản trị còn hiệu lực cuối cùng. Hãy tạo mã khác trước. Nếu không, bạn phải dừng một nút và chạy “grapevine token new --role admin --data DIR” để có mã mới.",
     own: "của bạn",

@@ -105,6 +105,10 @@ test("an admin's views", async (t) => {
     assert.deepEqual(await askToRevoke("yours"), [true, false]);
     await api.tokens.revoke(spare.id);
     assert.deepEqual(await askToRevoke("yours"), [true, true]);
+    await api.tokens.create({ name: "for a day", role: "admin", expires_in: 86_400 });
+    await page.getByRole("row", { name: "yours" }).getByRole("button", { name: "Revoke" }).click();
+    await page.getByRole("dialog").getByText("All other admin tokens expire").waitFor();
+    await button("Cancel").click();
     assert.equal((await api.tokens.own()).id, first.id);
   });
 });

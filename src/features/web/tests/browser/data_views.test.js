@@ -343,3 +343,19 @@ test("a token for one key shows and changes that item", async (t) => {
     assert.deepEqual(await barriers(page), [], collection);
   }
 });
+
+test("while an item loads, typing is no shortcut, and its form does not interrupt a search", async (t) => {
+  const { page } = await open(t, "sets/new");
+  await page.getByLabel("Name", { exact: true }).fill("slow");
+  const loading = Promise.withResolvers();
+  await page.route("**/v1/sets/slow/**", (route) => loading.promise.then(() => route.continue()));
+  await page.keyboard.press("Enter");
+  await page.getByLabel("Name", { exact: true }).waitFor({ state: "detached" });
+  await page.keyboard.type("15");
+  assert.equal(await page.evaluate(() => location.hash), "#/sets/id/slow");
+  await page.getByRole("searchbox").fill("a");
+  loading.resolve(undefined);
+  await page.getByLabel("New member").waitFor();
+  await page.keyboard.type("b");
+  assert.equal(await page.getByRole("searchbox").inputValue(), "ab");
+});

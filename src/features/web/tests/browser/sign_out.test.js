@@ -187,3 +187,35 @@ test("a sign-out in one tab keeps the text of a form in another", async (t) => {
   await page.locator(".nav").getByText("1 edit was not saved").click();
   await page.getByText("in the first tab").waitFor();
 });
+
+test("a sign-out before the copy has loaded deletes the data, and keeps the text of a form", async (t) => {
+  const [ann, bob] = [await tokenFor("ann"), await admin.tokens.create({ name: "bob", role: "read", collection: "sets" })];
+  await admin.kv.put("note", "old");
+  const { page, context } = await visit(browser, `${url}/#/keys/id/note`, { serviceWorkers: "block" });
+  t.after(() => context.close());
+  const submit = async (/** @type {string} */ token) => {
+    await page.getByLabel("Access token").fill(token);
+    await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: "Sign in" }).click()]);
+  };
+  /** Reloads the page. Its copy loads only after a call of the result. */
+  const reloadSlowly = async () => {
+    await until(async () => (await copiedKeys(page)).includes("ida"), "the browser has the contact");
+    const { promise, resolve } = Promise.withResolvers();
+    await page.route("**/lazy_views/client.js", (route) => promise.then(() => route.continue()).catch(() => {}), { times: 1 });
+    await page.reload({ waitUntil: "domcontentloaded" });
+    return () => resolve(undefined);
+  };
+  await submit(ann.token);
+  const load = await reloadSlowly();
+  await page.getByLabel("Value").fill("half a sentence");
+  await admin.tokens.revoke(ann.id);
+  await page.getByLabel("Access token").waitFor();
+  load();
+  await page.getByText("This browser keeps 1 edit").waitFor();
+
+  await submit((await tokenFor("ann")).token);
+  await reloadSlowly();
+  await signOut(page);
+  await submit(bob.token);
+  await until(async () => !(await copiedKeys(page)).includes("ida"), "Ann's copy is deleted");
+});

@@ -33,7 +33,10 @@ async function revoke(token) {
   // Another admin may have revoked a token since the list was read.
   const admins = (await readTokens()).filter(canManage);
   const isLast = admins.length === 1 && admins[0].id === token.id;
-  const help = [isLast && t.access.lastAdmin, isOwn(token) ? t.access.revokeOwn : t.access.confirmRevokeHelp];
+  const permanent = admins.filter((admin) => !admin.expires_at);
+  const isLastPermanent = permanent.length === 1 && permanent[0].id === token.id;
+  const warning = isLast ? t.access.lastAdmin : isLastPermanent && t.access.lastPermanentAdmin;
+  const help = [warning, isOwn(token) ? t.access.revokeOwn : t.access.confirmRevokeHelp];
   const options = { help: help.filter(Boolean).join(" "), yes: t.access.revoke, no: t.common.cancel };
   if (await ask(t.access.confirmRevoke(token.name || token.id), options)) await grapevine.tokens.revoke(token.id);
 }
