@@ -270,6 +270,22 @@ test("a new form gets the focus, and typing is never a shortcut", async (t) => {
   assert.equal((await api.counters.get("kept")).value, 1);
 });
 
+test("while an item loads, typing is no shortcut, and its form does not interrupt a search", async (t) => {
+  const { page } = await open(t, "sets/new");
+  await page.getByLabel("Name", { exact: true }).fill("slow");
+  const loading = Promise.withResolvers();
+  await page.route("**/v1/sets/slow/**", (route) => loading.promise.then(() => route.continue()));
+  await page.keyboard.press("Enter");
+  await page.getByLabel("Name", { exact: true }).waitFor({ state: "detached" });
+  await page.keyboard.type("15");
+  assert.equal(await page.evaluate(() => location.hash), "#/sets/id/slow");
+  await page.getByRole("searchbox").fill("a");
+  loading.resolve(undefined);
+  await page.getByLabel("New member").waitFor();
+  await page.keyboard.type("b");
+  assert.equal(await page.getByRole("searchbox").inputValue(), "ab");
+});
+
 test("an error says what has happened, in the words of the page", async (t) => {
   await api.contacts.put("ada", { name: "Ada" });
   await api.kv.put("number", "1");
@@ -342,20 +358,4 @@ test("a token for one key shows and changes that item", async (t) => {
     assert.equal(await page.getByRole("alert").count(), 0, collection);
     assert.deepEqual(await barriers(page), [], collection);
   }
-});
-
-test("while an item loads, typing is no shortcut, and its form does not interrupt a search", async (t) => {
-  const { page } = await open(t, "sets/new");
-  await page.getByLabel("Name", { exact: true }).fill("slow");
-  const loading = Promise.withResolvers();
-  await page.route("**/v1/sets/slow/**", (route) => loading.promise.then(() => route.continue()));
-  await page.keyboard.press("Enter");
-  await page.getByLabel("Name", { exact: true }).waitFor({ state: "detached" });
-  await page.keyboard.type("15");
-  assert.equal(await page.evaluate(() => location.hash), "#/sets/id/slow");
-  await page.getByRole("searchbox").fill("a");
-  loading.resolve(undefined);
-  await page.getByLabel("New member").waitFor();
-  await page.keyboard.type("b");
-  assert.equal(await page.getByRole("searchbox").inputValue(), "ab");
 });
