@@ -5,7 +5,7 @@ import { grapevine, scoped } from "./node.js";
 
 /** @typedef {Partial<AccessToken>} Rights */
 
-/** What the access token allows. It is empty for the first token of a cluster. @type {Rights} */
+/** The description of the access token. It is empty for the first token of a cluster. @type {Rights} */
 export let rights;
 
 /** Whether this person may change data, and the cluster. Others see no buttons for that. */

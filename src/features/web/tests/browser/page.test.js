@@ -70,6 +70,8 @@ function untilCached(page) {
  */
 function isCopied(page, collection, key) {
   const count = async (/** @type {string[]} */ [collection, key]) => {
+    // The page paints before it opens its copy, and opening a missing database would create an empty one.
+    if (!(await indexedDB.databases()).some(({ name }) => name === "grapevine")) return 0;
     const request = indexedDB.open("grapevine");
     await new Promise((resolve) => (request.onsuccess = resolve));
     const all = request.result

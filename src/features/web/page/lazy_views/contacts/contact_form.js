@@ -55,7 +55,8 @@ export default function ContactForm({ contact: latest, refusal }) {
     const sent = change();
     const refused = await edit(sent, contact);
     const edited = applyEdits(contact, [/** @type {any} */ ({ ...sent, version: contact?.version })]);
-    setContact(edited);
+    // A form that is about to close must not look like the saved contact.
+    if (refused || currentDraft.current !== draft) setContact(edited);
     setOldRefusal(undefined);
     if (refused) throw new Error(describeRefusal(refused));
     return edited;
