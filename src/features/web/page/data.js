@@ -3,7 +3,7 @@ export { chooseCopy, createFirstToken, isCopyChosen, signedOut, signIn, signOut,
 export { listContacts, readContact } from "./data/contacts.js";
 export { copy, copyError, countUnsent, keepsCopy, lastCopy, outbox, saveDraft } from "./data/copy.js";
 export { describeRefusal, EDIT_WAIT_MS, edit, now } from "./data/edits.js";
-export { changes, grapevine, isUnreachable, NODE_URL, PATH, scoped } from "./data/node.js";
+export { changes, grapevine, isUnreachable, NODE_URL, PATH } from "./data/node.js";
 export { LIST_WAIT_MS, list, pendingChange, read, withRefused } from "./data/reads.js";
 export { DATA, isAdmin, isInvitedLeaf, mayManage, mayOpen, mayWrite, onlyKey, userName, viewOf } from "./data/rights.js";
 export { saveFile } from "./data/save_file.js";

@@ -1,6 +1,6 @@
 // Makes a sign-out hold in all tabs.
 //
-// `SyncedStore.clear` leaves a new random mark in the database. A message to the other tabs could
+// `StoredCopy.clear` leaves a new random mark in the database. A message to the other tabs could
 // come after their next download, so each of their transactions checks that mark.
 
 import { GrapevineError } from "../../error.js";
