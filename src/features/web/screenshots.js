@@ -156,6 +156,9 @@ const STEPS = {
       .first()
       .waitFor({ state: "detached" });
   },
+  async data(page) {
+    await page.getByRole("button", { name: "Save" }).waitFor();
+  },
   async selection(page) {
     for (const index of [1, 3, 4]) await page.locator("[data-check]").nth(index).click();
     await page.getByText("3 selected").waitFor();
