@@ -111,6 +111,8 @@ test("a save asks before it replaces a value that the person has not seen", asyn
   await dialog.getByText("This key was deleted").waitFor();
   await click("Save");
   await hasText("motto", "back");
+  // Until the response has come, leaving the form would ask first.
+  await until(() => page.getByRole("button", { name: "Save" }).isEnabled(), "the save has ended");
 
   await api.kv.put("copied", "old");
   await until(async () => (await copiedKeys(page)).includes("copied"), "the browser has the key");

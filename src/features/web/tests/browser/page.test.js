@@ -390,7 +390,9 @@ test("a page goes on when its node is killed under a live topic", async () => {
     const { items } = await new Grapevine({ nodes: urls[1] }).topics.messages("news", { order: "newest", limit: 5 });
     return items.some(({ body }) => body === "still here");
   }, "the message reaches another node");
-  await until(async () => !(await page.getByLabel("Message").inputValue()), "the page has the response");
+  // The field is empty at once. Until the response has come, a reload would ask first.
+  await page.getByRole("progressbar", { name: "Sending" }).waitFor({ state: "detached" });
+  assert.equal(await page.getByLabel("Message").inputValue(), "");
   // Its own address is dead, but the browser has the page, and the page knows the other nodes.
   await page.goto(`${urls[2]}/#/contacts/id/ada/edit`);
   await page.reload();

@@ -115,7 +115,8 @@ test("no view writes an admin's token, a record or a typed text to the disk", as
     await page.getByLabel("Your name").fill(typed);
     await page.locator("textarea[name=body]").fill("hello");
     await page.keyboard.press("Enter");
-    await until(async () => !(await page.locator("textarea[name=body]").inputValue()), "the message is sent");
+    await page.getByText("hello", { exact: true }).waitFor();
+    await page.getByRole("progressbar", { name: "Sending" }).waitFor({ state: "detached" });
     await page.goto(`${url}/#/keys/id/letter`);
     await page.locator("textarea").waitFor();
     await page.goto(`${url}/#/maps/id/patient`);

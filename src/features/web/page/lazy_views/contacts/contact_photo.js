@@ -28,7 +28,7 @@ export function Photo({ contact, run, isRunning, changed }) {
       ${avatar}<span class="photo-badge"><${Icon} name="camera" /></span>
       <input type="file" accept="image/*" class="visually-hidden" aria-label=${t.contacts.setPhoto} disabled=${isRunning} onChange=${choose} />
     </label>
-    ${contact.photo && html`<${IconButton} icon="close" class="photo-badge" label=${t.contacts.removePhoto} onClick=${() => run(remove)} />`}
+    ${contact.photo && html`<${IconButton} icon="close" class="photo-badge" label=${t.contacts.removePhoto} aria-disabled=${isRunning} onClick=${() => run(remove)} />`}
   </div>`;
 }
 
