@@ -95,7 +95,10 @@ test("the other forms ask too, and all keep their text if a colleague deletes wh
     // An edit does not bring back a deleted map. It is a conflict until somebody keeps it.
     if (key === "ship") await page.locator(".card", { hasText: "typed" }).getByRole("button", { name: "Keep this one" }).click();
     await row.waitFor();
-    await until(async () => !(await page.locator("main button:is(:disabled, [aria-disabled=true])").count()), "the form is saved");
+    await until(
+      async () => !(await page.locator("main button:is(:disabled, [aria-disabled=true])").count()),
+      "the form is saved",
+    );
   }
   assert.equal((await grapevine.contacts.get("cy")).note, "typed");
   assert.deepEqual(
