@@ -39,7 +39,7 @@ export function useSaveStatus(record) {
     unsavedWork(useCopy()),
     (work) => [
       work.kept.find((other) => other.collection === "maps" && other.key === key),
-      work.uploading.includes(key),
+      work.uploading.has(key),
     ],
     haveSameItems,
   );

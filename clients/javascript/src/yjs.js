@@ -141,7 +141,7 @@ export class YjsProvider extends EventTarget {
 
   /** Returns the deleted segments that the copy has set aside. */
   async #deletedSegments() {
-    return (await this.#copy.pending()).filter(
+    return (await (await this.#copy.session.ready).keptChanges()).filter(
       ({ key, refusal }) =>
         refusal?.kind === "deleted" && key === this.#prefix + key.split("/").pop(),
     );

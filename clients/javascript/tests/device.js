@@ -69,10 +69,15 @@ export async function refusals(copy) {
   return (await copy.pending()).flatMap(({ refusal }) => refusal?.kind ?? []);
 }
 
-/** Returns how many rows of entities are read while `run` runs. @param {LocalCopy} copy @param {() => Promise<unknown>} run */
-export async function countReads(copy, run) {
+/**
+ * Returns how many rows of some tables are read while `run` runs.
+ * @param {LocalCopy} copy
+ * @param {() => Promise<unknown>} run
+ * @param {("read" | "write")[]} kinds The transactions that count.
+ */
+export async function countReads(copy, run, counted = ["entities"], kinds = ["read"]) {
   const { database } = await copy.session.ready;
-  const { read } = database;
+  const { read, write } = database;
   let count = 0;
   const counting =
     (/** @type {Function} */ method) =>
@@ -81,13 +86,15 @@ export async function countReads(copy, run) {
       count += [result ?? []].flat().length;
       return result;
     };
-  database.read = (names, transaction) =>
-    read.call(database, names, ({ entities, ...tables }) =>
-      transaction({
-        ...tables,
-        entities: entities && { ...entities, get: counting(entities.get), list: counting(entities.list) },
-      }),
-    );
-  await run().finally(() => Object.assign(database, { read }));
+  const withCounts = (/** @type {any} */ tables) => {
+    const all = { ...tables };
+    for (const name of counted.filter((name) => tables[name]))
+      all[name] = { ...tables[name], get: counting(tables[name].get), list: counting(tables[name].list) };
+    return all;
+  };
+  for (const kind of kinds)
+    database[kind] = (names, transaction, ...rest) =>
+      ({ read, write })[kind].call(database, names, (tables) => transaction(withCounts(tables)), ...rest);
+  await run().finally(() => Object.assign(database, { read, write }));
   return count;
 }

@@ -6,8 +6,9 @@ import { after, before, test } from "node:test";
 import { attachmentsOf, Grapevine, sqliteStorage, uuid } from "../src/client.js";
 import { PART_BYTES, partKey } from "../src/copy/app/files/attachment.js";
 import { Sha256 } from "../src/copy/app/files/sha256.js";
+import { unsavedWork } from "../src/copy/app/kept_work.js";
 import { Cluster, program, until } from "./cluster.js";
-import { openDevice, untilSynced, update } from "./device.js";
+import { countReads, openDevice, untilSynced, update } from "./device.js";
 import { Database, temporaryPath } from "./sqlite.js";
 
 /** @import { TestContext } from "node:test" */
@@ -228,6 +229,28 @@ test("the cache evicts the least recently used file, and never one that waits", 
   const states = [];
   for (const attachment of [a, b, c, large]) states.push((await bob.status(attachment)).state);
   assert.deepEqual(states, ["here", "on_its_way", "here", "on_its_way"]);
+});
+
+test("each file costs a few rows, however many wait or are cached", async (t) => {
+  const { open } = await newTeam(t);
+  const [ann, bob] = [await open(), await open({ fileCacheBytes: 16 * 4_096 })];
+  const count = 20;
+  /** @param {typeof ann} device @param {() => Promise<unknown>} run */
+  const rowsPerFile = async ({ copy }, run) => (await countReads(copy, run, ["files", "uploads"], ["read", "write"])) / count;
+  t.after(unsavedWork(ann.copy).subscribe(() => {}));
+  /** @type {Attachment[]} */
+  const attachments = [];
+  const sending = await rowsPerFile(ann, async () => {
+    ann.link.set("partitioned");
+    while (attachments.length < count) attachments.push(await ann.attach(photo(1)));
+    ann.link.set("open");
+    await ann.copy.flush();
+  });
+  const fetching = await rowsPerFile(bob, () => Promise.all(attachments.map((file) => bob.orders.file(file).blob())));
+  assert.ok(sending < 60 && fetching < 30, `${sending} and ${fetching} rows`);
+  const { database } = await bob.copy.session.ready;
+  const cached = await database.read(["files"], ({ files }) => files.count());
+  assert.ok(cached >= 15 && cached <= 16, `${cached} files are cached`);
 });
 
 test("a full disk evicts the cache for a new file, and otherwise refuses the file with its edit", async (t) => {

@@ -3,7 +3,7 @@
 import { sleep } from "../util.js";
 import { editsOf } from "./database.js";
 import { checkEdit } from "./edits.js";
-import { changesOf, isMerged, setAsideChanges } from "./queue.js";
+import { changesOf, groupBy, isMerged, setAsideChanges } from "./queue.js";
 import { readEntities } from "./reads.js";
 import { COLLECTIONS, FULL_ACCESS, scopesOf } from "./scopes.js";
 import { initialState, POLLED, readState } from "./state.js";
@@ -244,22 +244,31 @@ export class SyncedStore extends EventTarget {
     ]);
   }
 
+  /** Returns the changes that are refused or set aside. It reads no record whose edits only wait. */
+  keptChanges() {
+    return this.#database.read(["edits", "setAside"], async ({ edits, setAside }) => {
+      const [refused, rows] = await Promise.all([
+        edits.list({ index: "refusal" }),
+        setAside.list(),
+      ]);
+      const keys = groupBy(refused, ({ collection, key }) => `${collection} ${key}`);
+      const lists = await Promise.all([...keys.values()].map(([edit]) => editsOf(edits, edit)));
+      const queued = lists.flat().sort((one, other) => one.seq - other.seq);
+      return [...changesOf(queued).filter(({ refusal }) => refusal), ...setAsideChanges(rows)];
+    });
+  }
+
   /** Returns the changes of one key that wait or were refused. @param {{ collection: string, key: string }} id */
   async queuedChanges(id) {
     return changesOf(await this.#database.read(["edits"], ({ edits }) => editsOf(edits, id)));
   }
 
-  /** Runs a function of `sync/pending.js`. @param {(tables: Tables) => unknown} change */
+  /** Runs a function of `sync/pending.js`. @param {(tables: Tables) => Promise<CopyChange[]>} change */
   async changeQueue(change) {
-    const discarded = await this.#database.write(["edits", "setAside", "meta"], change);
-    await this.#changed();
-    if (Array.isArray(discarded)) {
-      // An input must not bring a discarded text back with its next key.
-      await this.#changed(
-        discarded.map(({ collection, key }) => ({ collection, key, paths: [[]] })),
-      );
-      this.folders?.markStale(discarded.map(({ key }) => key));
-    }
+    const changes = await this.#database.write(["edits", "setAside", "meta"], change);
+    await this.#changed(changes);
+    const discarded = changes.filter(({ paths }) => paths);
+    this.folders?.markStale(discarded.map(({ key }) => key));
     this.#synchronizer.uploader?.endPause();
     this.#synchronizer.send();
   }

@@ -26,12 +26,12 @@ import { Live, report } from "./live.js";
 /**
  * @typedef {object} UnsavedWork
  * @property {(KeptWork<Fields> & { change?: PendingChange })[]} kept
- * @property {string[]} uploading The keys of the records whose files wait.
+ * @property {Set<string>} uploading The keys of the records whose files wait.
  * @internal
  */
 
 /** @type {UnsavedWork} */
-const NOTHING = { kept: [], uploading: [] };
+const NOTHING = { kept: [], uploading: new Set() };
 /** @type {WeakMap<LocalCopy, LiveUnsavedWork>} */
 const ofCopies = new WeakMap();
 
@@ -95,19 +95,13 @@ export class LiveUnsavedWork extends Live {
 /** @param {LocalCopy} copy @returns {Promise<UnsavedWork>} */
 async function readWork(copy) {
   const store = await copy.session.ready;
-  // Very many edits can wait, so they are read only if there is something among them.
-  const hasChanges = await store.database.read(
-    ["edits", "setAside"],
-    async ({ edits, setAside }) => (await edits.count({ index: "refusal" })) || setAside.count(),
-  );
-  const [changes, files] = await Promise.all([
-    hasChanges ? store.pending() : [],
-    copy.unsentFiles(),
-  ]);
+  const changes = await store.keptChanges();
+  const files = (await copy.session.files.current()).knownUnsent();
   const parts = [
-    ...changes.filter(({ refusal }) => refusal),
+    ...changes,
     ...files
       .filter(({ state }) => state === "failed")
+      .sort((one, other) => (one.attachment.file < other.attachment.file ? -1 : 1))
       .map((file) => ({ collection: "maps", ...file })),
   ];
   const groups = [...groupBy(parts, ({ collection, key }) => `${collection} ${key}`).values()];
@@ -134,8 +128,8 @@ async function readWork(copy) {
         discard(copy, own, failed, options?.with),
     };
   });
-  const uploading = files.flatMap(({ key, state }) => (state === "failed" ? [] : key));
-  return kept.length + uploading.length ? { kept, uploading } : NOTHING;
+  const uploading = new Set(files.flatMap(({ key, state }) => (state === "failed" ? [] : key)));
+  return kept.length + uploading.size ? { kept, uploading } : NOTHING;
 }
 
 /** @param {LocalCopy} copy @param {PendingChange[]} changes */

@@ -1,4 +1,5 @@
 // What a person does with the changes that only this device has: discard them, or send them again.
+// These functions return the entities that they have changed, so that no query reads all again.
 
 import { GrapevineError } from "../../error.js";
 import { uuid } from "../../util.js";
@@ -8,10 +9,15 @@ import { changeKey, entityEdits, isCount } from "../queue.js";
 import { partsOf } from "./enqueue.js";
 
 /** @import { EditQueue, Tables } from "../database.js" */
-/** @import { Edit, PendingChange, PendingEdit, ReadValue } from "../../types.js" */
+/** @import { CopyChange, Edit, PendingChange, PendingEdit, ReadValue } from "../../types.js" */
+
+/** @param {Edit} edit @returns {CopyChange} */
+const changeOf = ({ collection, key }) => ({ collection, key });
+/** An input must not bring a discarded text back with its next key. @param {Edit} edit @returns {CopyChange} */
+const changeOfAllPaths = (edit) => ({ ...changeOf(edit), paths: [[]] });
 
 /**
- * Drops the edits of a change, and the whole batches in which they are. Returns those edits.
+ * Drops the edits of a change, and the whole batches in which they are.
  * @param {Tables} tables
  * @param {PendingChange} change
  * @param {readonly string[]} allowed The other records that may lose an edit of such a batch.
@@ -29,22 +35,23 @@ export async function discard(tables, change, allowed = []) {
     throw Object.assign(new GrapevineError(message, { kind: "in-batch" }), { keys });
   }
   for (const { seq } of edits) (isSetAside ? tables.setAside : tables.edits).delete(seq);
-  return edits;
+  return edits.map(changeOfAllPaths);
 }
 
-/** Drops all changes. Returns the edits that were on records. @param {Tables} tables */
+/** Drops all changes. @param {Tables} tables */
 export async function discardAll({ edits, setAside }) {
   const discarded = await edits.list();
   edits.clear();
   setAside.clear();
-  return discarded;
+  return discarded.map(changeOfAllPaths);
 }
 
 /** @param {Tables} tables @param {PendingChange} change */
 export async function retry(tables, change) {
   if (change.state === "set_aside") return enqueueSetAside(tables, change);
   // In a copy of 0.7.0, such edits are still in the queue.
-  for (const edit of await editsWithBatches(tables, change))
+  const edits = await editsWithBatches(tables, change);
+  for (const edit of edits)
     if (edit.refusal?.kind === "too_old") tables.edits.put(asNewSending(edit));
   for (const edit of await currentEdits(tables.edits, change)) {
     // The next try needs to know what a node has said. But no node has seen an `incomplete` edit.
@@ -53,6 +60,7 @@ export async function retry(tables, change) {
     const version = refusal?.kind === "gone" && edit.op === "put" ? undefined : edit.version;
     if (edit.state !== "sent") tables.edits.put({ ...edit, state: "waiting", refusal, version });
   }
+  return edits.map(changeOf);
 }
 
 /**
@@ -77,6 +85,8 @@ export async function saveDraft({ setAside, meta }, edit, read) {
   const newId = await editIds(meta);
   for (const part of partsOf(edit, read, read, false))
     setAside.put({ edit: { ...part, id: newId(), at: new Date().toISOString() }, isDraft: true });
+  // No query shows a draft.
+  return [];
 }
 
 /** Returns the edits that a change has now. @param {EditQueue} queue @param {PendingChange} change */
@@ -135,4 +145,5 @@ async function enqueueSetAside(tables, change) {
       queue.put(later);
     }
   }
+  return edits.map(changeOf);
 }

@@ -8,7 +8,8 @@ import { Sha256 } from "./sha256.js";
 /** @import { Attachment } from "../../../types.js" */
 
 export const PART_BYTES = 262_144;
-const FILE_SUFFIX = /\/~files\/[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+export const UUID = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}";
+const FILE_SUFFIX = new RegExp(`/~files/${UUID}$`);
 export const BINARY_TYPE = "application/octet-stream";
 
 /** @param {string} file @param {number} index */

@@ -43,20 +43,22 @@ export class Downloads {
     return this.#complete.delete(id);
   }
 
-  /** Files in use go first, the smallest of them before the others. */
-  async transfers() {
+  /** Files in use go first, the smallest of them before the others. @param {string[]} [ids] */
+  async transfers(ids) {
     const { inUse, ahead } = this.#interests;
-    const all = new Map([...ahead, ...inUse]);
-    for (const id of this.#complete) if (!all.delete(id)) this.#complete.delete(id);
-    for (const id of await this.#store.complete([...all.keys()])) {
-      this.#complete.add(id);
-      all.delete(id);
+    /** @type {Map<string, Transfer>} */
+    const transfers = new Map();
+    for (const id of ids ?? [...ahead.keys(), ...inUse.keys(), ...this.#complete]) {
+      const attachment = inUse.get(id) ?? ahead.get(id);
+      const rank = inUse.get(id)?.size ?? Number.MAX_SAFE_INTEGER;
+      if (!attachment) this.#complete.delete(id);
+      else if (!this.#complete.has(id)) transfers.set(id, { id, attachment, rank });
     }
-    return [...all].map(([id, attachment]) => ({
-      id,
-      attachment,
-      rank: inUse.has(id) ? attachment.size : Number.MAX_SAFE_INTEGER,
-    }));
+    for (const id of await this.#store.complete([...transfers.keys()])) {
+      this.#complete.add(id);
+      transfers.delete(id);
+    }
+    return [...transfers.values()];
   }
 
   /** @param {Transfer} transfer */

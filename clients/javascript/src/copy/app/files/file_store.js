@@ -34,16 +34,9 @@ import { cacheId, partIndexes } from "./attachment.js";
 export const FILE_TABLES = ["files", "parts", "uploads"];
 /** A claim only avoids double work, so it may end while its tab is still sending. */
 const CLAIM_MS = 15_000;
-/** Another tab may still be fetching a file that got a part this recently. */
-const ACTIVE_DOWNLOAD_MS = 60_000;
-/** Each file counts as at least this size, which limits the number of entries. */
-const MIN_ENTRY_BYTES = 4_096;
 
 /** @param {Upload} upload */
 export const isUnsent = ({ sentAt, isDiscarded }) => !sentAt && !isDiscarded;
-
-/** @param {number} size */
-export const cacheCost = (size) => Math.max(size, MIN_ENTRY_BYTES);
 
 /**
  * @param {Tables} tables
@@ -100,9 +93,12 @@ export class FileStore {
     }));
   }
 
-  /** @returns {Promise<Upload[]>} */
-  uploads() {
-    return this.#database.read(["uploads"], ({ uploads }) => uploads.list());
+  /** Returns the uploads with these ids, or all. @param {string[]} [ids] @returns {Promise<Upload[]>} */
+  uploads(ids) {
+    return this.#database.read(["uploads"], async ({ uploads }) => {
+      if (!ids) return uploads.list();
+      return (await Promise.all(ids.map((id) => uploads.get(id)))).flatMap((row) => row ?? []);
+    });
   }
 
   /** Returns those of `ids` whose files are complete. @param {string[]} ids */
@@ -213,36 +209,14 @@ export class FileStore {
 
   /** @param {(entry: Entry) => boolean} isUnwanted */
   removeCached(isUnwanted) {
-    return this.#evict((entries) => entries.filter(isUnwanted), "strict");
-  }
-
-  /**
-   * Evicts files until the cache fits, the least recently used first. Files that are unsent or in
-   * use stay, and do not count.
-   * @param {number} maxBytes
-   * @param {import("./downloads.js").Interests} interests
-   */
-  trim(maxBytes, { inUse, ahead }) {
-    const isActive = (/** @type {Entry} */ { id, isComplete, usedAt }) =>
-      inUse.has(id) || (!isComplete && Math.abs(Date.now() - usedAt) < ACTIVE_DOWNLOAD_MS);
-    return this.#evict((entries) => {
-      const priority = (/** @type {Entry} */ { id }) => Number(ahead.has(id));
-      const candidates = entries.filter((entry) => !isActive(entry));
-      candidates.sort((one, other) => priority(other) - priority(one) || other.usedAt - one.usedAt);
-      let freeBytes = maxBytes;
-      return candidates.filter(({ bytes }) => {
-        if (cacheCost(bytes) > freeBytes) return true;
-        freeBytes -= cacheCost(bytes);
-        return false;
-      });
-    }, "relaxed");
+    return this.evict((entries) => entries.filter(isUnwanted), "strict");
   }
 
   /**
    * @param {(entries: Entry[]) => Entry[]} select It never gets an unsent file.
    * @param {"strict" | "relaxed"} durability
    */
-  #evict(select, durability) {
+  evict(select, durability) {
     return this.#write(async (tables) => {
       const uploads = await tables.uploads.list();
       const unsent = new Set(uploads.filter(isUnsent).map(({ id }) => id));

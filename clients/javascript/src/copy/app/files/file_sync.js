@@ -1,12 +1,14 @@
 // Runs the uploads and downloads of one store. It stops with the store, so it serves one user.
 
 import { GrapevineError } from "../../../error.js";
-import { formatJson, sleep } from "../../../util.js";
+import { sleep } from "../../../util.js";
 import { isObject } from "../../merge_patch.js";
 import { withFolders } from "../folders.js";
-import { cacheId, memberName, partSize, recordKey } from "./attachment.js";
+import { cacheId, partSize, recordKey } from "./attachment.js";
+import { CacheLimit } from "./cache_limit.js";
 import { Downloads } from "./downloads.js";
 import { FileStore, isUnsent } from "./file_store.js";
+import { References } from "./references.js";
 import { isRefusal, TransferLoop } from "./transfer_loop.js";
 import { Uploads } from "./uploads.js";
 
@@ -32,12 +34,12 @@ export class FileSync {
   #database;
   #store;
   #context;
+  #cache;
+  #uploads;
   #downloads;
   #uploadLoop;
   #downloadLoop;
   #isConnected = true;
-  /** @type {Promise<void> | undefined} */
-  #nextTrim;
 
   /**
    * @param {Grapevine} client
@@ -47,22 +49,17 @@ export class FileSync {
    */
   constructor(client, records, database, context) {
     const store = new FileStore(database);
-    const isAttached = async (/** @type {Attachment} */ attachment) => {
-      const key = recordKey(attachment.file);
-      // The record may only have left the filter.
-      if (records.filter?.appliesTo({ collection: "maps", key })) return true;
-      // The file may have moved. Or its record has died with the same node, and is set aside.
-      const sources = await Promise.all([records.list("maps"), records.pending()]);
-      return formatJson(sources).includes(memberName(attachment));
-    };
+    const references = new References(records);
+    const isAttached = references.has.bind(references);
     const events = { onStart: context.notify, onEnd: this.#onStep.bind(this) };
-    const uploads = new Uploads(client, store, records.signal, isAttached);
     this.#records = records;
     this.#database = database;
     this.#store = store;
     this.#context = context;
+    this.#cache = new CacheLimit(store, context.cacheBytes, context.interests);
+    this.#uploads = new Uploads(client, store, records.signal, isAttached, () => this.#count());
     this.#downloads = new Downloads(client, store, records.signal, context.interests);
-    this.#uploadLoop = new TransferLoop(store, uploads, events);
+    this.#uploadLoop = new TransferLoop(store, this.#uploads, events);
     this.#downloadLoop = new TransferLoop(store, this.#downloads, events);
   }
 
@@ -75,7 +72,7 @@ export class FileSync {
     this.#database.onMessage = (message) => {
       const id = isObject(message) && typeof message.file === "string" ? message.file : undefined;
       if (!id) onMessage?.(message);
-      if (!Array.isArray(message)) this.#refresh(id).catch(() => {});
+      if (!Array.isArray(message)) this.#onMessage(id).catch(() => {});
     };
     let { isOnline } = this.#records.state;
     this.#records.addEventListener("state", () => {
@@ -108,19 +105,26 @@ export class FileSync {
   async flush() {
     const loop = this.#uploadLoop;
     loop.restart();
-    const isOpen = (/** @type {Upload} */ upload) =>
-      isUnsent(upload) && !isRefusal(loop.errorOf(upload.id));
-    while ((await this.#store.uploads()).some(isOpen)) {
+    await this.#refresh();
+    while ([...this.#uploads.unsent.keys()].some((id) => !isRefusal(loop.errorOf(id)))) {
       if (loop.outage) throw loop.outage;
       await sleep(FLUSH_PERIOD_MS, this.#records.signal);
     }
     await this.#refresh();
   }
 
-  /** @param {string} [id] A file that the application needs anew. */
+  /** @param {string} [id] A file that the application needs anew. Without it, any may be needed. */
   interestsChanged(id) {
     if (id) this.#downloadLoop.reset(id);
-    this.#downloadLoop.wake();
+    this.#downloadLoop.changed(id);
+  }
+
+  /** Call it when a file is no longer in use. @param {Attachment} attachment */
+  release(attachment) {
+    const id = cacheId(attachment);
+    this.#downloadLoop.changed(id);
+    this.#cache.count(id, attachment.size);
+    this.#cache.trim();
   }
 
   /** Tells all tabs that a file has changed. @param {string} id */
@@ -138,7 +142,7 @@ export class FileSync {
       return { ...this.#uploadStatus(upload, Boolean(entry?.claim)), hasContent: true };
     const transferredBytes = entry?.bytes ?? 0;
     if (entry?.isComplete) return { state: "here", transferredBytes, hasContent: true };
-    if (this.#downloads.refetch(id)) this.#downloadLoop.wake();
+    if (this.#downloads.refetch(id)) this.#downloadLoop.changed(id);
     const error = this.#downloadLoop.errorOf(id);
     const isWaiting = !error || (error instanceof GrapevineError && !isRefusal(error));
     if (isWaiting) return { state: "on_its_way", transferredBytes };
@@ -153,11 +157,18 @@ export class FileSync {
   /** @returns {Promise<UnsentFile[]>} */
   async unsent() {
     const uploads = (await this.#store.uploads()).filter(isUnsent);
-    return uploads.map((upload) => ({
-      key: recordKey(upload.attachment.file),
-      attachment: upload.attachment,
-      ...this.#uploadStatus(upload),
-    }));
+    return uploads.map((upload) => this.#unsentFile(upload));
+  }
+
+  /** Like `unsent`, from memory. It lacks what another tab has not announced yet. */
+  knownUnsent() {
+    return [...this.#uploads.unsent.values()].map((upload) => this.#unsentFile(upload));
+  }
+
+  /** @param {Upload} upload @returns {UnsentFile} */
+  #unsentFile(upload) {
+    const { attachment } = upload;
+    return { key: recordKey(attachment.file), attachment, ...this.#uploadStatus(upload) };
   }
 
   /** @param {Attachment} attachment */
@@ -174,16 +185,7 @@ export class FileSync {
 
   /** Evicts all files that a node has, except those in use. */
   freeSpace() {
-    return this.#store.trim(0, this.#context.interests);
-  }
-
-  /** The calls of one moment share one pass. If it fails, the next pass does its work. */
-  trim() {
-    this.#nextTrim ??= Promise.resolve().then(() => {
-      this.#nextTrim = undefined;
-      return this.#store.trim(this.#context.cacheBytes, this.#context.interests).catch(() => {});
-    });
-    return this.#nextTrim;
+    return this.#cache.evictTo(0);
   }
 
   /** @param {Upload} upload @returns {FileStatus} */
@@ -203,10 +205,22 @@ export class FileSync {
   /** @param {string} id */
   async #onStep(id) {
     this.#updateConnection();
-    const { entry, upload } = await this.#store.get(id);
+    const { entry, upload } = await this.#countCached(id);
     if (!entry) return this.#context.notify(id);
-    if (upload ? upload.sentAt : entry.isComplete) await this.trim();
+    if (upload ? upload.sentAt : entry.isComplete) await this.#cache.trim();
     await this.changed(id);
+  }
+
+  /** Another tab has changed a file. That tab trims the cache, because it may use the file. @param {string} [id] */
+  async #onMessage(id) {
+    await Promise.all([this.#refresh(id), id && this.#countCached(id)]);
+  }
+
+  /** Returns what the store has of a file. @param {string} id */
+  async #countCached(id) {
+    const { entry, upload } = await this.#store.get(id);
+    if (entry && !(upload && isUnsent(upload))) this.#cache.count(id, entry.bytes);
+    return { entry, upload };
   }
 
   #updateConnection() {
@@ -216,22 +230,21 @@ export class FileSync {
     this.#context.notify();
   }
 
-  /** @param {string} [id] */
+  /** @param {string} [id] Without it, any file may have changed. */
   async #refresh(id) {
-    const unsent = await this.unsent();
-    const failedFiles = unsent.filter(({ state }) => state === "failed").length;
-    const waitingFiles = unsent.length - failedFiles;
+    await this.#uploads.read(id ? [id] : undefined);
+    // A discarded file must not wait for the end of the pause after its refusal.
+    if (id && isRefusal(this.#uploadLoop.errorOf(id)) && !this.#uploads.unsent.has(id))
+      this.#uploadLoop.reset(id);
+    for (const loop of this.#loops) loop.changed(id);
+    this.#context.notify(id);
+  }
+
+  #count() {
+    const failedFiles = this.#uploads.failed.size;
+    const waitingFiles = this.#uploads.unsent.size - failedFiles;
     const { state } = this.#records;
     if (state.waitingFiles !== waitingFiles || state.failedFiles !== failedFiles)
       this.#records.setState({ waitingFiles, failedFiles });
-    // A discarded file must not wait for the end of the pause after its refusal.
-    if (
-      id &&
-      isRefusal(this.#uploadLoop.errorOf(id)) &&
-      !unsent.some(({ attachment }) => cacheId(attachment) === id)
-    )
-      this.#uploadLoop.reset(id);
-    for (const loop of this.#loops) loop.wake();
-    this.#context.notify(id);
   }
 }

@@ -2,8 +2,10 @@
 
 import { hasBinaryBlobs } from "../../../platform.js";
 import { setBounded } from "../../../util.js";
+import { isSame } from "../../merge_patch.js";
 import { cacheId, parseAttachment, sizeError, sizeOf, splitFile } from "./attachment.js";
-import { addUpload, cacheCost, FILE_TABLES } from "./file_store.js";
+import { cacheCost } from "./cache_limit.js";
+import { addUpload, FILE_TABLES } from "./file_store.js";
 import { FileSync } from "./file_sync.js";
 import { LiveFile } from "./live_file.js";
 
@@ -131,7 +133,7 @@ export class Files {
       if (observers.size > 0) return;
       this.#observers.delete(id);
       this.#interests.inUse.delete(id);
-      this.#sync?.trim();
+      this.#sync?.release(attachment);
     };
   }
 
@@ -144,6 +146,7 @@ export class Files {
     if (attachments) this.#prefetches.set(owner, attachments);
     else this.#prefetches.delete(owner);
     const { ahead } = this.#interests;
+    const before = [...ahead.keys()];
     ahead.clear();
     let freeBytes = this.#cacheBytes;
     for (const attachment of [...this.#prefetches.values()].flat()) {
@@ -153,6 +156,7 @@ export class Files {
       ahead.set(id, attachment);
       freeBytes -= cost;
     }
-    this.#sync?.interestsChanged();
+    // Most changes of a record leave its files as they are.
+    if (!isSame(before, [...ahead.keys()])) this.#sync?.interestsChanged();
   }
 }

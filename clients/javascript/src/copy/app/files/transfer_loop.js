@@ -1,5 +1,7 @@
 // Moves files in one direction, one part at a time, so that records always get their share of a
 // slow link. It chooses the next file, and pauses after errors.
+//
+// The loop has its transfers in memory. Before a step, it reads only those that have changed.
 
 import { GrapevineError } from "../../../error.js";
 import { sleep } from "../../../util.js";
@@ -8,12 +10,15 @@ import { sleep } from "../../../util.js";
 /** @import { FileStore } from "./file_store.js" */
 
 /**
- * @typedef {{ id: string, attachment: Attachment, rank: number, delayMs?: number }} Transfer The
- *   lowest `rank` goes first. With a positive `delayMs`, it is not due yet.
+ * @typedef {object} Transfer
+ * @property {string} id
+ * @property {Attachment} attachment
+ * @property {number} rank The lowest goes first.
+ * @property {{ from: number, ms: number }} [pause] It begins at `from`, as `Date.now()`.
  */
 /**
  * @typedef {object} Direction
- * @property {() => Promise<Transfer[]>} transfers
+ * @property {(ids?: string[]) => Promise<Transfer[]>} transfers Those among `ids`, or all.
  * @property {(transfer: Transfer) => Promise<void>} step Moves one part, or checks the file.
  */
 
@@ -28,6 +33,8 @@ const POLLS_PER_PAUSE = 30;
 const CLAIM_POLL_MS = 1_000;
 /** After so many errors in a row, other files go first: a firewall may block just this one. */
 const TRIES_PER_TURN = 3;
+/** A tab can end before it has announced a change. So all transfers are read again after this time. */
+const READ_ALL_AFTER_MS = 60_000;
 
 /** True if a repeat would soon give the same error. @param {unknown} error */
 export function isRefusal(error) {
@@ -41,6 +48,11 @@ export class TransferLoop {
   #store;
   #direction;
   #events;
+  /** @type {Map<string, Transfer>} */
+  #transfers = new Map();
+  /** The ids that must be read again. Without it, all must. @type {Set<string> | undefined} */
+  #changed;
+  #readAllAt = 0;
   /** @type {Map<string, { error: Error, count: number, retryAt: number }>} */
   #failures = new Map();
   /** The errors in a row that concern all files, such as a missing network. */
@@ -82,8 +94,14 @@ export class TransferLoop {
     this.retry();
   }
 
-  /** Call it when the list of transfers has changed. */
-  wake() {
+  /** Call it when a transfer has begun, changed or ended. @param {string} [id] Without it, any may have. */
+  changed(id) {
+    if (id) this.#changed?.add(id);
+    else this.#changed = undefined;
+    this.#wake();
+  }
+
+  #wake() {
     this.#pause.abort();
   }
 
@@ -91,14 +109,14 @@ export class TransferLoop {
   resume() {
     if (!this.isInterrupted) return;
     this.#resumeAt = 0;
-    this.wake();
+    this.#wake();
   }
 
   /** Ends all pauses. */
   retry() {
     for (const failure of this.#failures.values()) failure.retryAt = 0;
     this.#resumeAt = 0;
-    this.wake();
+    this.#wake();
   }
 
   /** Forgets the last error of a file. @param {string} id */
@@ -108,7 +126,7 @@ export class TransferLoop {
 
   /** @param {AbortSignal} signal */
   async run(signal) {
-    signal.addEventListener("abort", () => this.wake());
+    signal.addEventListener("abort", () => this.#wake());
     while (!signal.aborted) {
       this.#pause = new AbortController();
       // A storage that fails here fails for the records too, and the copy's state reports that.
@@ -122,20 +140,66 @@ export class TransferLoop {
   async #next() {
     const now = performance.now();
     if (now < this.#resumeAt) return this.#resumeAt - now;
-    const transfers = await this.#direction.transfers();
-    const ids = new Set(transfers.map(({ id }) => id));
-    for (const id of this.#failures.keys()) if (!ids.has(id)) this.reset(id);
-    const turn = (/** @type {Transfer} */ { id }) =>
-      Math.floor((this.#failures.get(id)?.count ?? 0) / TRIES_PER_TURN);
-    transfers.sort((one, other) => turn(one) - turn(other) || one.rank - other.rank);
-    let pauseMs = Infinity;
-    for (const transfer of transfers) {
-      const retryAt = this.#failures.get(transfer.id)?.retryAt ?? 0;
-      const delayMs = Math.max(retryAt - now, transfer.delayMs ?? 0);
-      if (delayMs <= 0 && (await this.#step(transfer))) return 0;
-      pauseMs = Math.min(pauseMs, delayMs > 0 ? delayMs : CLAIM_POLL_MS);
+    await this.#readChanged();
+    /** @type {Set<string>} */
+    const claimed = new Set();
+    for (;;) {
+      const { transfer, pauseMs } = this.#choose(now, claimed);
+      if (!transfer) return claimed.size ? Math.min(pauseMs, CLAIM_POLL_MS) : pauseMs;
+      this.#changed?.add(transfer.id);
+      if (await this.#step(transfer)) return 0;
+      claimed.add(transfer.id);
     }
-    return pauseMs;
+  }
+
+  async #readChanged() {
+    const isOld = performance.now() >= this.#readAllAt;
+    const ids = this.#changed && !isOld ? [...this.#changed] : undefined;
+    if (ids?.length === 0) return;
+    if (!ids) this.#readAllAt = performance.now() + READ_ALL_AFTER_MS;
+    this.#changed = new Set();
+    const current = await this.#direction.transfers(ids).catch((error) => {
+      this.#changed = undefined;
+      throw error;
+    });
+    // A transfer that goes on keeps its position, so that a file is finished before the next begins.
+    const ended = new Set(ids ?? this.#transfers.keys());
+    if (!ids) this.#transfers.clear();
+    for (const transfer of current) {
+      this.#transfers.set(transfer.id, transfer);
+      ended.delete(transfer.id);
+    }
+    for (const id of ended) {
+      this.#transfers.delete(id);
+      this.reset(id);
+    }
+  }
+
+  /**
+   * Returns the first transfer that is due, or else the time until one is.
+   * @param {number} now
+   * @param {Set<string>} claimed Another tab works on these.
+   */
+  #choose(now, claimed) {
+    const date = Date.now();
+    /** @type {Transfer | undefined} */
+    let first;
+    let firstTurn = Infinity;
+    let pauseMs = Infinity;
+    for (const transfer of this.#transfers.values()) {
+      const { id, rank, pause } = transfer;
+      const failure = this.#failures.get(id);
+      // The clock may have been set back.
+      const restMs = pause ? pause.ms - Math.abs(date - pause.from) : 0;
+      const delayMs = Math.max(failure ? failure.retryAt - now : 0, restMs);
+      if (delayMs > 0) pauseMs = Math.min(pauseMs, delayMs);
+      if (delayMs > 0 || claimed.has(id)) continue;
+      const turn = Math.floor((failure?.count ?? 0) / TRIES_PER_TURN);
+      if (first && (turn - firstTurn || rank - first.rank) >= 0) continue;
+      first = transfer;
+      firstTurn = turn;
+    }
+    return { transfer: first, pauseMs };
   }
 
   /** Returns false if another tab works on the file. @param {Transfer} transfer */

@@ -26,28 +26,49 @@ export class Uploads {
   #store;
   #call;
   #isAttached;
+  #onRead;
+  /** The unsent uploads, as they were last read. @type {Map<string, Upload>} */
+  unsent = new Map();
+  /** The ids of those that a node has refused. @type {Set<string>} */
+  failed = new Set();
 
   /**
    * @param {Grapevine} client
    * @param {FileStore} store
    * @param {AbortSignal} signal
    * @param {(attachment: Attachment) => Promise<boolean>} isAttached True if a record names it.
+   * @param {() => void} onRead Is called when `unsent` may have changed.
    */
-  constructor(client, store, signal, isAttached) {
+  constructor(client, store, signal, isAttached, onRead) {
     this.#client = client;
     this.#store = store;
     this.#call = { signal, withoutSession: true };
     this.#isAttached = isAttached;
+    this.#onRead = onRead;
   }
 
-  /** A signature does not wait for a video. @returns {Promise<Transfer[]>} */
-  async transfers() {
-    return (await this.#store.uploads()).map(({ id, attachment, missing, pause }) => ({
+  /** Reads some uploads or all, and updates `unsent` with them. @param {string[]} [ids] */
+  async read(ids) {
+    const uploads = await this.#store.uploads(ids);
+    for (const id of ids ?? this.unsent.keys()) {
+      this.unsent.delete(id);
+      this.failed.delete(id);
+    }
+    for (const upload of uploads.filter(isUnsent)) {
+      this.unsent.set(upload.id, upload);
+      if (upload.refusal) this.failed.add(upload.id);
+    }
+    this.#onRead();
+    return uploads;
+  }
+
+  /** A signature does not wait for a video. @param {string[]} [ids] @returns {Promise<Transfer[]>} */
+  async transfers(ids) {
+    return (await this.read(ids)).map(({ id, attachment, missing, pause }) => ({
       id,
       attachment,
       rank: missing.length,
-      // The clock may have been set back.
-      delayMs: pause && pause.ms - Math.abs(Date.now() - pause.from),
+      pause,
     }));
   }
 
