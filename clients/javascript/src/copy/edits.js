@@ -1,7 +1,7 @@
 // Offline edits: checks them, and applies them to values as a node does.
 
 import { exactInteger, readJson, uuid, writeJson } from "../util.js";
-import { hasMembers, isObject, literal, memberOf, mergeMembers } from "./merge_patch.js";
+import { hasMembers, isObject, literal, memberOf, mergeAll } from "./merge_patch.js";
 import { withPending } from "./versions.js";
 
 /** @import { Edit, Fields, PendingEdit, SentEdit } from "../types.js" */
@@ -179,9 +179,34 @@ export function applyEdits(value, edits) {
   const isRefused = (/** @type {PendingEdit} */ { refusal }) =>
     refusal && refusal.kind !== "behind";
   const end = edits.findLastIndex((edit) => !isRefused(edit) || !isRemoval(edit)) + 1;
-  const result = edits.slice(0, end).reduce(editedValue, value);
+  let result = value;
+  // The patches of a map apply together, because each would otherwise copy the whole record.
+  let patches = [];
+  for (const edit of edits.slice(0, end))
+    if (edit.collection === "maps" && edit.op === "patch") patches.push(edit);
+    else {
+      result = editedValue(patchMap(result, patches), edit);
+      patches = [];
+    }
+  result = patchMap(result, patches);
   const fields = memberOf(result, "fields");
   return fields && Object.keys(fields).length === 0 ? undefined : result;
+}
+
+/** @param {any} value @param {PendingEdit[]} patches */
+function patchMap(value, patches) {
+  // Somebody has deleted the map, or it has left the filter. A patch brings back no part of it.
+  const start = patches.findIndex((edit) => value || !needsRow(edit));
+  if (start < 0) return value;
+  const edits = patches.slice(start);
+  const { key, at } = edits[edits.length - 1];
+  const fields = mergeAll(
+    value?.fields,
+    edits.map(({ patch = {} }) => patch),
+  );
+  // The patch that creates the map hides nothing.
+  const read = value ? withPending(value, edits) : withPending({}, edits.slice(1));
+  return { key, conflicts: 0, ...read, fields, updated_at: at };
 }
 
 /** @param {any} value @param {PendingEdit} edit */
@@ -202,7 +227,9 @@ function editedValue(value, edit) {
       };
     }
     case "contacts patch":
-      return value && { ...withPending(value, edit), ...patchContact(value, edit), updated_at: at };
+      return (
+        value && { ...withPending(value, [edit]), ...patchContact(value, edit), updated_at: at }
+      );
     case "counters increment":
       // Downloads go on after a refusal, so the value may already contain this count.
       if (edit.refusal && edit.mayHaveArrived) return value ?? { key, value: 0 };
@@ -226,12 +253,6 @@ function editedValue(value, edit) {
         fields: putFields(edit.fields),
         updated_at: at,
       };
-    }
-    case "maps patch": {
-      // Somebody has deleted the map, or it has left the filter. A patch brings back no part of it.
-      if (!value && needsRow(edit)) return undefined;
-      const fields = mergeMembers(value?.fields, edit.patch);
-      return { key, conflicts: 0, ...(value && withPending(value, edit)), fields, updated_at: at };
     }
     case "sets patch":
       return isRemoval(edit) ? undefined : { member: editedMember(edit), version };

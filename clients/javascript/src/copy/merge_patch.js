@@ -28,30 +28,41 @@ export function isSame(one, other) {
   if (Array.isArray(one) && Array.isArray(other))
     return one.length === other.length && one.every((item, index) => isSame(item, other[index]));
   if (!isObject(one) || !isObject(other)) return formatJson(one) === formatJson(other);
-  return Object.keys({ ...one, ...other }).every((name) =>
-    isSame(memberOf(one, name), memberOf(other, name)),
+  return (
+    Object.keys(one).every((name) => isSame(one[name], memberOf(other, name))) &&
+    Object.keys(other).every((name) => Object.hasOwn(one, name) || isSame(undefined, other[name]))
   );
 }
 
 /**
- * Returns `value` after a merge patch (RFC 7396).
+ * Returns `value` after some merge patches (RFC 7396). It copies each object once, however many
+ * patches change it. At the top of a map, `$replace` is a name.
  * @param {unknown} value
- * @param {unknown} patch
- * @returns {unknown}
+ * @param {Fields[]} patches
+ * @returns {Fields}
  */
-export function mergePatch(value, patch) {
-  return hasMembers(patch) ? mergeMembers(value, patch) : literal(patch);
-}
-
-/** At the top of a map, `$replace` is a name. @param {unknown} value @param {Fields} [patch] */
-export function mergeMembers(value, patch = {}) {
+export function mergeAll(value, patches) {
   const fields = new Map(Object.entries(isObject(value) ? value : {}));
-  for (const [name, change] of Object.entries(patch)) {
+  /** The patches of each member since it was last replaced. @type {Map<string, Fields[]>} */
+  const inner = new Map();
+  for (const [name, change] of patches.flatMap(Object.entries)) {
+    if (hasMembers(change)) {
+      if (!inner.has(name)) inner.set(name, []);
+      inner.get(name)?.push(change);
+      // A new member gets its position now.
+      fields.set(name, fields.get(name));
+      continue;
+    }
+    inner.delete(name);
     if (change === null) fields.delete(name);
-    else fields.set(name, mergePatch(fields.get(name), change));
+    else fields.set(name, literal(change));
   }
+  for (const [name, changes] of inner) fields.set(name, mergeAll(fields.get(name), changes));
   return Object.fromEntries(fields);
 }
+
+/** Returns `value` after one merge patch. @param {unknown} value @param {Fields} [patch] */
+export const mergeMembers = (value, patch = {}) => mergeAll(value, [patch]);
 
 /** Returns the fields of a `put` that stores `fields` as they are. @param {object} fields @returns {Fields} */
 export function literalFields(fields) {

@@ -13,6 +13,11 @@ const startsWith = (path, start) => start.every((name, index) => name === path[i
 /** @param {string[]} one @param {string[]} other */
 export const overlaps = (one, other) => startsWith(one, other) || startsWith(other, one);
 
+/** @param {string[]} path */
+export const pathKey = (path) => JSON.stringify(path);
+/** Returns the keys of `path` and of the objects around it. @param {string[]} path */
+export const prefixKeys = (path) => path.map((_, end) => pathKey(path.slice(0, end + 1)));
+
 /** Returns the paths at which `patch` writes. @param {Fields} patch @returns {string[][]} */
 export function pathsOf(patch) {
   return Object.entries(patch).flatMap(([name, change]) => {
@@ -33,22 +38,31 @@ export function versionAt(read, path) {
 }
 
 /**
- * Returns `read` with the paths at which a pending edit may hide a newer value.
+ * Returns `read` with the paths at which pending edits may hide a newer value.
  * @template {ReadValue} R
  * @param {R} read
- * @param {PendingEdit} edit
+ * @param {PendingEdit[]} edits
  * @returns {R}
  */
-export function withPending(read, { patch = {}, version, seq, firstSeq = seq }) {
-  if (version === read.version) return read;
-  // A lower order means an older version. An edit that is not stored yet has no `seq`.
-  const order = firstSeq ?? Number.MAX_SAFE_INTEGER;
+export function withPending(read, edits) {
   const { hiding = [] } = read.versions ?? {};
-  const added = pathsOf(patch)
-    .filter((path) => !hiding.some((other) => startsWith(path, other.path) && other.order <= order))
-    .map((path) => ({ path, version, order }));
-  if (added.length === 0) return read;
-  const all = [...hiding, ...added].sort((one, other) => one.order - other.order);
+  const all = [...hiding];
+  // The list is sorted, so each path gets its lowest order.
+  const orders = new Map(
+    hiding.map(({ path, order }) => /** @type {const} */ ([pathKey(path), order])).reverse(),
+  );
+  for (const { patch = {}, version, seq, firstSeq = seq } of edits) {
+    if (version === read.version) continue;
+    // A lower order means an older version. An edit that is not stored yet has no `seq`.
+    const order = firstSeq ?? Number.MAX_SAFE_INTEGER;
+    for (const path of pathsOf(patch)) {
+      if (prefixKeys(path).some((key) => (orders.get(key) ?? Infinity) <= order)) continue;
+      all.push({ path, version, order });
+      orders.set(pathKey(path), order);
+    }
+  }
+  if (all.length === hiding.length) return read;
+  all.sort((one, other) => one.order - other.order);
   return { ...read, versions: { ...read.versions, hiding: all } };
 }
 

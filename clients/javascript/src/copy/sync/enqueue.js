@@ -64,10 +64,11 @@ export async function enqueue({ entities, edits: queue, meta, setAside }, given,
   for (const [index, newEdits] of targets.entries()) {
     const row = rows[index];
     let edits = queued[index];
+    const valueAfter = incrementalApply(row?.value);
     for (const { edit, read, mustBeNew } of newEdits) {
       const { collection, key } = edit;
       // A set that was read has no version: each member has its own, in its row.
-      const current = read && collection !== "sets" ? read : applyEdits(row?.value, edits);
+      const current = read && collection !== "sets" ? read : valueAfter(edits);
       if (mustBeNew && current)
         throw new GrapevineError(`the record ${key} exists; change it with a form`, {
           kind: "conflict",
@@ -119,6 +120,26 @@ export async function enqueue({ entities, edits: queue, meta, setAside }, given,
   await setAsideDeleted(setAside, deleted);
   const isPlain = !refusal && !deleted.size && !queued.flat().some((edit) => edit.refusal);
   return isPlain ? growth : undefined;
+}
+
+/**
+ * Returns `applyEdits` for one value. A batch can add many edits to one record, so each call goes on
+ * from the last result if it can.
+ * @template V
+ * @param {V | undefined} stored
+ */
+function incrementalApply(stored) {
+  let value = stored;
+  /** @type {PendingEdit[]} */
+  let applied = [];
+  return (/** @type {PendingEdit[]} */ edits) => {
+    // A join can change an earlier edit. And a refused deletion applies only once an edit follows.
+    const goesOn =
+      value && !applied.at(-1)?.refusal && applied.every((edit, index) => edit === edits[index]);
+    value = goesOn ? applyEdits(value, edits.slice(applied.length)) : applyEdits(stored, edits);
+    applied = edits;
+    return value;
+  };
 }
 
 /**

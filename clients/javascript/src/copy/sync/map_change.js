@@ -12,6 +12,7 @@ import {
   mergeMembers,
 } from "../merge_patch.js";
 import { groupBy } from "../queue.js";
+import { pathKey, prefixKeys } from "../versions.js";
 
 /** @import { Fields, PendingEdit } from "../../types.js" */
 
@@ -50,7 +51,7 @@ export function joinMapPatch(open, patch) {
 
 /** @param {PendingEdit} edit @returns {Write[]} */
 function writesOf(edit) {
-  const created = edit.creates?.map(pathKey);
+  const created = edit.creates && new Set(edit.creates.map(pathKey));
   /** @type {(members: Fields, parent: string[]) => Write[]} */
   const flatten = (members, parent) =>
     Object.entries(members).flatMap(([name, value]) => {
@@ -59,21 +60,18 @@ function writesOf(edit) {
       const inner = flatten(value, path);
       // `{ checks: { oil: true } }` may have created `checks`. That must still happen after a later
       // save has replaced `oil`, because the later save takes `checks` for granted.
-      const createsObject = inner.length === 0 || (created?.includes(pathKey(path)) ?? true);
+      const createsObject = inner.length === 0 || (created?.has(pathKey(path)) ?? true);
       return createsObject ? [{ path, value: {}, edit }, ...inner] : inner;
     });
   return flatten(edit.fields ?? edit.patch ?? {}, []);
 }
-
-/** @param {string[]} path */
-const pathKey = (path) => JSON.stringify(path);
 
 /** Adds writes, and drops all older values at or below their paths. @param {Write[]} writes @param {Write[]} added */
 function setPaths(writes, added) {
   const replacing = added.filter(({ value }) => !hasMembers(value));
   const replaced = new Set(replacing.map(({ path }) => pathKey(path)));
   /** @param {string[]} path */
-  const isReplaced = (path) => path.some((_, end) => replaced.has(pathKey(path.slice(0, end + 1))));
+  const isReplaced = (path) => prefixKeys(path).some((key) => replaced.has(key));
   /** @type {(value: unknown, path: string[]) => unknown} */
   const withoutReplaced = (value, path) => {
     if (!isObject(value)) return value;
