@@ -197,6 +197,42 @@ test("a page does not read the records whose unsent edits leave them outside it"
   assert.equal(await countReads(copy, list), 1 + 3);
 });
 
+test("a page by ids, and the list of kept work, do not read all unsent edits", async (context) => {
+  const { copy, link, records, prefix } = await openWith(context, { 1000: { n: 0 }, 1099: { n: 0 } });
+  link.set("partitioned");
+  await copy.batch((batch) => {
+    for (let id = 1_001; id < 1_099; id++) batch.create(records, `${id}`, { n: id });
+  });
+  for (const n of [1, 2, 3])
+    await copy.batch((batch) =>
+      [1_001, 1_098].map((id) => batch.edit({ collection: "maps", op: "patch", key: prefix + id, patch: { n } })),
+    );
+  await assert.rejects(copy.sync());
+  const editsRead = (run) => countReads(copy, run, ["edits"]);
+  for (const descending of [false, true]) {
+    const list = async () =>
+      assert.deepEqual(
+        (await records.list({ descending, limit: 3 })).map(({ n }) => n),
+        [0, 3, descending ? 1_097 : 1_002],
+      );
+    assert.ok((await editsRead(list)) < 40);
+  }
+  assert.ok((await editsRead(async () => (await copy.session.ready).keptChanges())) < 40);
+});
+
+test("a live query reads only the record whose change is discarded", async (context) => {
+  const { copy, link, records } = await openWith(
+    context,
+    numbered(10, (n) => ({ n })),
+  );
+  link.set("partitioned");
+  const live = records.query();
+  context.after(live.subscribe(() => {}));
+  await update(records, "1000", { n: -1 });
+  assert.equal(await countReads(copy, () => records.discard("1000")), 1);
+  assert.equal(live.getSnapshot()[0].n, 0);
+});
+
 test("an index on _updatedAt finds the records that have changed last", async (context) => {
   const { copy, records, prefix } = await openWith(context, { a: { n: 1 }, b: { n: 1 } }, { indexes: ["_updatedAt"] });
   const { _updatedAt } = await records.get("b");

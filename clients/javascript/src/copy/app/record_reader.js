@@ -12,7 +12,7 @@ import { hasExactTerm, isInside, valueAt } from "../rows.js";
 import { Indexes } from "./indexes.js";
 import { narrowingPath, narrowRoute, orderedRoute } from "./query_plan.js";
 import { Selection } from "./selection.js";
-import { MAX_BATCH_ROWS, walkIndex, walkKeys } from "./walk.js";
+import { MAX_BATCH_ROWS, walkEdits, walkIndex, walkKeys } from "./walk.js";
 
 /** @import { MapEntry, PendingEdit, ReadValue } from "../../types.js" */
 /** @import { Row as StoredRow, Tables } from "../database.js" */
@@ -98,27 +98,16 @@ export class RecordReader {
    * @param {number} count
    * @param {(rows: StoredRow[], edits: PendingEdit[]) => Row[]} show
    */
-  async #walk({ entities, edits, meta }, query, count, show) {
+  async #walk(tables, query, count, show) {
+    const { entities, meta } = tables;
     const { place } = this;
-    const [indexes, queued] = await Promise.all([
-      this.indexes.readComplete(meta),
-      edits.list({ ...prefixRange("maps", place.prefix), index: "entity" }),
-    ]);
+    const indexes = await this.indexes.readComplete(meta);
     const narrow = narrowRoute(place.prefix, indexes, query.conditions);
     const ordered = count < Infinity ? orderedRoute(place.prefix, indexes, query) : undefined;
-    const unsent = groupBy(
-      queued.filter(({ key }) => isInside(place, key)),
-      ({ key }) => key,
-    );
-    const editsOf = (/** @type {string} */ key) => unsent.get(key) ?? [];
-    // An index knows nothing of unsent edits. So the records that they move are read first.
-    const isMoved = (/** @type {string} */ key) =>
-      editsOf(key).some((edit) => moves(edit, narrow) || moves(edit, ordered));
-    const movedKeys = [...unsent.keys()].filter(isMoved);
-    const movedRows = await Promise.all(movedKeys.map((key) => entities.get(["maps", key])));
-    const moved = show(
-      movedRows.flatMap((row) => row ?? []),
-      movedKeys.flatMap(editsOf),
+    const { moved, movedKeys, unsent } = await this.#readUnsent(
+      tables,
+      { query, count, narrow, ordered },
+      show,
     );
     let rowCount = 0;
     /**
@@ -134,12 +123,12 @@ export class RecordReader {
         : walkKeys(entities, place, ranges[0], size);
       for await (const rows of batches) {
         rowCount += rows.length;
-        const plain = rows.filter(({ key }) => !isMoved(key));
+        const plain = rows.filter(({ key }) => !movedKeys.has(key));
         found.update(
           [],
           show(
             plain,
-            plain.flatMap(({ key }) => editsOf(key)),
+            plain.flatMap(({ key }) => unsent.get(key) ?? []),
           ),
         );
         found.truncate(count);
@@ -162,9 +151,54 @@ export class RecordReader {
     });
     if (isNarrowFaster) return follow(narrow, MAX_BATCH_ROWS);
     const shape = shapeOf(query);
-    if (isSettled || rowCount <= count + MAX_DROPPED_ROWS) this.#scans.delete(shape);
-    else this.#scans.set(shape, (this.#scans.get(shape) ?? 0) + 1);
+    // If most records have unsent edits, reading those is a scan too.
+    const isScan =
+      (!isSettled && rowCount > count + MAX_DROPPED_ROWS) ||
+      (unsent.size > count + MAX_DROPPED_ROWS &&
+        (await entities.count(prefixRange("maps", place.prefix))) <= 2 * unsent.size);
+    if (isScan) this.#scans.set(shape, (this.#scans.get(shape) ?? 0) + 1);
+    else this.#scans.delete(shape);
     return rows;
+  }
+
+  /**
+   * An index knows nothing of unsent edits. So the records that they move are read before the walk,
+   * and `moved` has the first of those. `unsent` has the edits that the walk needs, by their key.
+   * @param {Tables} tables
+   * @param {{ query: ParsedQuery, count: number, narrow: Route, ordered?: Route }} plan
+   * @param {(rows: StoredRow[], edits: PendingEdit[]) => Row[]} show
+   */
+  async #readUnsent({ entities, edits }, { query, count, narrow, ordered }, show) {
+    // In the order of keys, the first edited records that match may fill the page. No later record
+    // can be on it then, so its edits do not matter.
+    const isByKey = ordered && !ordered.index && !narrow.index;
+    const batches = isByKey
+      ? walkEdits(edits, ordered.ranges[0], Math.min(count, MAX_BATCH_ROWS))
+      : [edits.list({ ...prefixRange("maps", this.place.prefix), index: "entity" })];
+    const isMove = (/** @type {PendingEdit} */ edit) =>
+      isByKey || moves(edit, narrow) || moves(edit, ordered);
+    /** @type {Map<string, PendingEdit[]>} */
+    const unsent = new Map();
+    /** @type {Set<string>} */
+    const movedKeys = new Set();
+    const moved = new Selection(query);
+    for await (const batch of batches) {
+      const own = batch.filter(({ key }) => isInside(this.place, key));
+      for (const [key, list] of groupBy(own, ({ key }) => key)) unsent.set(key, list);
+      const keys = [...new Set(own.filter(isMove).map(({ key }) => key))];
+      for (const key of keys) movedKeys.add(key);
+      const rows = await Promise.all(keys.map((key) => entities.get(["maps", key])));
+      const movedEdits = own.filter(({ key }) => movedKeys.has(key));
+      moved.update(
+        [],
+        show(
+          rows.flatMap((row) => row ?? []),
+          movedEdits,
+        ),
+      );
+      if (moved.rows.length >= count) break;
+    }
+    return { moved: moved.rows.slice(0, count), movedKeys, unsent };
   }
 
   /**

@@ -1,11 +1,12 @@
 // Reads the rows of a collection in batches, in the order of their keys or of an index. The batches
 // double in size, so a reader that stops early has read at most twice what it needed.
 
-import { prefixRange, rangeOf } from "../database.js";
+import { editsOf, prefixRange, rangeOf } from "../database.js";
 import { indexKeyOf, isInside } from "../rows.js";
 import { compareKeys } from "../storage/interface.js";
 
 /** @import { Row, Tables } from "../database.js" */
+/** @import { PendingEdit } from "../../types.js" */
 /** @import { Index, Place } from "../rows.js" */
 /** @import { Key } from "../storage/interface.js" */
 
@@ -51,6 +52,28 @@ export async function* walkKeys(entities, place, bounds, size) {
     const subfolder = place.isFlat && last.slice(0, last.indexOf("/", place.prefix.length) + 1);
     bounds = beyond(bounds, subfolder ? prefixRange("maps", subfolder) : rangeOf("maps", last));
     size = own.length < keys.length / 2 ? SKIP_KEYS : Math.min(size * 2, MAX_BATCH_ROWS);
+  }
+}
+
+/**
+ * Reads unsent edits in the order of their keys. A batch has all edits of its records, the oldest first.
+ * @param {Tables["edits"]} queue
+ * @param {Bounds} bounds
+ * @param {number} size That of the first batch.
+ * @returns {AsyncGenerator<PendingEdit[]>}
+ */
+export async function* walkEdits(queue, bounds, size) {
+  while (!isEmpty(bounds)) {
+    const edits = await queue.list({ ...bounds, index: "entity" }, size);
+    // The limit may have cut the edits of the last record.
+    const last = edits.at(size - 1);
+    const batch = edits
+      .filter(({ key }) => key !== last?.key)
+      .concat(last ? await editsOf(queue, last) : []);
+    yield batch.sort((one, other) => one.seq - other.seq);
+    if (!last) return;
+    bounds = beyond(bounds, rangeOf("maps", last.key));
+    size = Math.min(size * 2, MAX_BATCH_ROWS);
   }
 }
 
