@@ -1,10 +1,10 @@
-"""Measures each kind of operation at three sizes of the store, of a map and of a set.
+"""Measures each kind of operation at three sizes of the store.
 
     python3 -m benches.system.growth            about 12 minutes, and 8 GB of disk
     python3 -m benches.system.growth --keys 10000,100000,1000000 --seconds 5
-    python3 -m benches.system.growth --only entities ../old/grapevine target/production/grapevine
+    python3 -m benches.system.growth ../old/grapevine target/production/grapevine
 
-Each program gets its own columns. The first table needs wrk. Its row with a slow disk needs root
+Each program gets its own columns. It needs wrk. The row with a slow disk needs root
 and the blkio controller of cgroup v1, and says SKIPPED without them.
 """
 
@@ -13,7 +13,6 @@ import os
 import random
 import re
 import subprocess
-import threading
 import time
 from functools import partial
 from pathlib import Path
@@ -204,58 +203,7 @@ def store(node, keys):
     yield "start after `kill -9` under load, s", f"{timed(node.start):.1f}"
 
 
-def delay_by_pipeline(node):
-    """Returns the longest time of a `SET` while another client sends 50 `HSET` at once."""
-    other = threading.Thread(
-        target=Redis(node).pipeline, args=([("HSET", "map", "f0", n) for n in range(50)],)
-    )
-    other.start()
-    times = [0]
-    while other.is_alive():
-        times.append(timed(lambda: node.commands.send("SET", "other", 1)))
-    return f"{max(times) * 1000:.0f}"
-
-
-def entities(node, size):
-    redis = node.commands
-
-    def field(number):
-        return f"f{number % size}"
-
-    fields = [field(number) for number in range(size)]
-    pairs = [word for name in fields for word in (name, "0123456789")]
-    commands = [
-        ("HSET", "map", *pairs[first : first + 20_000]) for first in range(0, 2 * size, 20_000)
-    ]
-    yield (
-        "`HSET` of up to 10,000 new fields, µs for each",
-        f"{timed(lambda: redis.pipeline(commands)) * 1e6 / size:.1f}",
-    )
-    yield (
-        "CPU ms: `HSET` of one field",
-        node.cpu_ms(lambda n: redis.send("HSET", "map", field(n), n % 1000)),
-    )
-    time.sleep(2)  # The flusher writes the map to `data.redb`, where a read costs more.
-    yield "CPU ms: `HGET`", node.cpu_ms(lambda n: redis.send("HGET", "map", field(n)))
-    yield "CPU ms: `HINCRBY`", node.cpu_ms(lambda _: redis.send("HINCRBY", "map", "count", 1))
-    yield "CPU ms: `HLEN`", node.cpu_ms(lambda _: redis.send("HLEN", "map"))
-    yield "another client's `SET` beside a pipeline of `HSET`, ms", delay_by_pipeline(node)
-    redis.pipeline(
-        [("HDEL", "map", *fields[first : first + 10_000]) for first in range(1, size, 10_000)]
-    )
-    yield (
-        "CPU ms: `HSET` after the other fields were deleted",
-        node.cpu_ms(lambda n: redis.send("HSET", "map", "f0", n)),
-    )
-    for first in range(0, size, 1000):
-        redis.send("SADD", "set", *fields[first : first + 1000])
-    node.wait_for_flush()
-    yield "CPU ms: `SADD` of one member", node.cpu_ms(lambda n: redis.send("SADD", "set", field(n)))
-    yield "CPU ms: `SISMEMBER`", node.cpu_ms(lambda n: redis.send("SISMEMBER", "set", field(n)))
-    yield "CPU ms: `SCARD`", node.cpu_ms(lambda _: redis.send("SCARD", "set"))
-
-
-def table(measure, sizes, unit):
+def table(sizes):
     rows = {}
     columns = [(size, program) for size in sizes for program in OPTIONS.programs]
     for column in columns:
@@ -263,13 +211,13 @@ def table(measure, sizes, unit):
         with disk_directory() as directory:
             node = MeasuredNode(program, directory, "growth", os.devnull, redis="127.0.0.1:0")
             try:
-                for name, figure in measure(node.start(), size):
+                for name, figure in store(node.start(), size):
                     rows.setdefault(name, {})[column] = figure
             finally:
                 node.kill()
 
     def title(size, program):
-        return f"{size:,} {unit}" + (f", {program}" if len(OPTIONS.programs) > 1 else "")
+        return f"{size:,} keys" + (f", {program}" if len(OPTIONS.programs) > 1 else "")
 
     print_header("", *(title(*column) for column in columns))
     for name, figures in rows.items():
@@ -282,20 +230,10 @@ def parse_options():
     parser.add_argument(
         "--keys", type=integer_list, default="100000,1000000,10000000", help="multiples of 2,000"
     )
-    parser.add_argument(
-        "--fields",
-        type=integer_list,
-        default="10,10000,100000",
-        help="the sizes of the map and the set",
-    )
     parser.add_argument("--seconds", type=int, default=10, help="the length of a run")
-    parser.add_argument("--only", choices=["store", "entities"], help="print one of the two tables")
     return parser.parse_args()
 
 
 if __name__ == "__main__":
     OPTIONS = parse_options()
-    if OPTIONS.only != "entities":
-        table(store, OPTIONS.keys, "keys")
-    if OPTIONS.only != "store":
-        table(entities, OPTIONS.fields, "fields")
+    table(OPTIONS.keys)

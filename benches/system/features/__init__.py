@@ -1,0 +1,1 @@
+"""Times each feature at two sizes."""
