@@ -1,8 +1,9 @@
 """Times each feature through each interface, at a usual size and at ten times that.
 
     pip install httpx 'pyjwt[crypto]'
-    cargo build --profile production --bin grapevine --bench client
-    python3 -m benches.system.features --rust target/production/deps/client-HASH
+    cargo build --profile production
+    cargo bench --bench client --no-run      # prints the path of a program
+    python3 -m benches.system.features --rust PROGRAM
 
 Each feature and size gets a new node with a secret and an admin token. The CPU time is that of the
 nodes and the client together. A row that can be repeated shows its median. The growth compares the
