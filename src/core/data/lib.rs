@@ -34,7 +34,7 @@ pub use collections::{
     counters::commands::CounterCommand,
     kv::{KvCommand, delete_value, value_tag},
     maps::{
-        commands::MapCommand,
+        commands::{MapCommand, ReturnPreference},
         fields::MapFields,
         query::{
             MapSearch,

@@ -320,6 +320,7 @@ fn complete(path: &str, method: &str, operation: &mut Value, policy: Policy) {
     let conditional = has_parameter("If-None-Match");
     let in_session = has_parameter("Grapevine-Token");
     let has_key = has_parameter("Idempotency-Key");
+    let has_minimal = has_parameter("Prefer");
     let fenced = has_parameter("Grapevine-Lease");
     let body = &operation["requestBody"]["content"];
     let has_body = body.is_object();
@@ -377,7 +378,7 @@ fn complete(path: &str, method: &str, operation: &mut Value, policy: Policy) {
             complete_problem(status, response);
         } else if status.starts_with('2') || status == "304" {
             let removes = method == "delete" || (method == "post" && status == "204");
-            let has_etag = conditional && !removes;
+            let has_etag = conditional && !removes && !(has_minimal && status == "204");
             complete_success(response, has_etag, in_session && !reads);
             if has_key {
                 let text = "`true` if the request was made before with its idempotency key";

@@ -11,6 +11,7 @@ mod lifetime;
 pub mod outcome;
 mod path;
 pub(crate) mod path_prefix;
+mod prefer;
 pub mod query;
 mod shares;
 pub mod streamed;

@@ -149,3 +149,55 @@ async fn fields_hold_bytes_and_are_counted_in_a_batch() {
         expect_problem(refused, 422, Some(field)).await;
     }
 }
+
+#[tokio::test]
+async fn a_write_that_prefers_a_minimal_response_returns_no_fields() {
+    let server = TestNode::start_api().await;
+    let write = |method, path, prefer, body| {
+        send(
+            server
+                .request(method, path)
+                .header("prefer", prefer)
+                .json(&body),
+        )
+    };
+    for (method, prefer, body, status) in [
+        ("PUT", "return=minimal", json!({"a": 1}), 201),
+        (
+            "PUT",
+            "wait=5, Return = \"minimal\"; x",
+            json!({"b": 2}),
+            204,
+        ),
+        ("PATCH", "return=minimal", json!({"c": 3}), 204),
+    ] {
+        let response = write(method, "/v1/maps/m?ttl=60", prefer, body).await;
+        assert_eq!(response.status(), status, "{prefer}");
+        let has = |name| response.headers().contains_key(name);
+        assert!(has("grapevine-expires") && has("grapevine-token") && !has("etag"));
+        assert_eq!(response.text().await.expect("the body arrives"), "");
+    }
+    for prefer in [
+        "return=representation, return=minimal",
+        r#"x="\",return=minimal,""#,
+    ] {
+        let response = write("PATCH", "/v1/maps/m", prefer, json!({})).await;
+        assert_eq!(expect(response, 200).await, json!({"b": 2, "c": 3}));
+    }
+    let writes = json!({"writes": [
+        {"collection": "maps", "op": "put", "key": "n", "fields": {"a": 1}},
+        {"collection": "maps", "op": "patch", "key": "n", "patch": {"a": 2}},
+        {"collection": "maps", "op": "increment", "key": "n", "field": "a"},
+        {"collection": "maps", "op": "patch", "key": "n", "patch": {"a": 9}, "if_none_match": "*"},
+    ]});
+    let batch = expect(
+        write("POST", "/v1/batch", "return=minimal", writes).await,
+        200,
+    )
+    .await;
+    let results = &batch["results"];
+    assert_eq!(results[0], json!({"status": 201}));
+    assert_eq!(results[1], json!({"status": 204}));
+    assert_eq!(results[2]["value"]["value"], 3);
+    assert_eq!(results[3]["status"], 412);
+}

@@ -18,8 +18,8 @@ use grapevine_model::{
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
     Command, CommitContext, CounterCommand, EncodedWrite, ExcessBytes, Features, KvCommand,
-    Lifetime, MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand,
-    Tags, Write, cbor, read_set,
+    Lifetime, MapCommand, RecordPlan, Reply, RequestContext, ReturnPreference, ServiceError,
+    SetCleanUp, SetCommand, Tags, Write, cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -369,16 +369,19 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
         (DataType::Map, Operation::Put(values, deadline)) => MapCommand::Put {
             fields: object(&values),
             lifetime: lifetime(deadline),
+            returns: ReturnPreference::default(),
         }
         .into(),
         (DataType::Map, Operation::PutRecord(Value::Object(fields))) => MapCommand::Put {
             fields,
             lifetime: lifetime(NEVER),
+            returns: ReturnPreference::default(),
         }
         .into(),
         (DataType::Map, Operation::Patch(Value::Object(patch))) => MapCommand::Patch {
             patch,
             lifetime: Lifetime::Keep,
+            returns: ReturnPreference::default(),
         }
         .into(),
         (DataType::Map, Operation::Add(name, by) | Operation::AddToExisting(name, by)) => {
@@ -389,12 +392,14 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
                 .into_iter()
                 .collect(),
             lifetime: Lifetime::Keep,
+            returns: ReturnPreference::default(),
         }
         .into(),
         (DataType::Map, Operation::Delete) => MapCommand::Delete.into(),
         (DataType::Map, Operation::Expire(deadline)) => MapCommand::Patch {
             patch: object(&[]),
             lifetime: lifetime(deadline),
+            returns: ReturnPreference::default(),
         }
         .into(),
         (DataType::Set, Operation::Set(name, _)) => SetCommand::Patch {

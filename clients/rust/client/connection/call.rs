@@ -27,6 +27,7 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'@');
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const PREFER: HeaderName = HeaderName::from_static("prefer");
 
 /// Escapes a path segment or the value of a parameter.
 pub(crate) fn escaped(text: &str) -> String {
@@ -107,11 +108,18 @@ impl Call {
 
     /// Creates a request that changes only the lifetime of an item.
     pub(crate) fn expire(path: String, ttl: Ttl) -> Self {
-        Self::patch(path).parameter("ttl", ttl)
+        Self::patch(path).parameter("ttl", ttl).minimal()
     }
 
     pub(crate) fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
+        self
+    }
+
+    /// Asks the node not to return the fields of a map.
+    pub(crate) fn minimal(mut self) -> Self {
+        self.headers
+            .insert(PREFER, HeaderValue::from_static("return=minimal"));
         self
     }
 

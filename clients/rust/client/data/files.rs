@@ -72,7 +72,9 @@ impl Files<'_> {
             let call =
                 Call::patch(maps::path(record, "")).json(&json!({field: {id.as_str(): &info}}))?;
             // The record may have been deleted during the upload.
-            self.0.send(call.header(header::IF_MATCH, "*")?).await
+            self.0
+                .send(call.minimal().header(header::IF_MATCH, "*")?)
+                .await
         };
         match attach.await {
             Ok(_) => Ok(info),

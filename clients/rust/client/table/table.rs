@@ -145,9 +145,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     pub async fn put(&self, key: &str, record: &T) -> Result<()> {
         let maps = self.client.maps();
         let fields = put_body(&self.merge_paths, record).map_err(unstorable)?;
-        maps.put(&self.map_key(key), &fields, None, &Condition::None)
+        maps.put_minimal(&self.map_key(key), &fields, None, &Condition::None)
             .await
-            .map(drop)
     }
 
     /// Lets `change` edit a record, and writes only the values that it has changed. Returns the new
@@ -178,10 +177,10 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
             let patch = patch_body(&self.merge_paths, stored.value, &before, &record)
                 .map_err(unstorable)?;
             attempts += 1;
-            match maps.patch(&key, &patch, &unchanged).await {
+            match maps.patch_minimal(&key, &patch, &unchanged).await {
                 Err(error)
                     if error.is(ProblemKind::PreconditionFailed) && attempts < MAX_ATTEMPTS => {}
-                result => return result.map(|_| Some(record)),
+                result => return result.map(|()| Some(record)),
             }
             if turn.is_none() {
                 turn = Some(self.client.record_locks().lock(&key).await);

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     ChangeFormat, CollectionType, Command, CommandWriter, Comparison, EntityOperation, Lifetime,
     MAX_TTL_S, MapCommand, Metadata, Preconditions, RawChange, Reader, RecordJudge, RecoverCommand,
-    ServiceError,
+    ReturnPreference, ServiceError,
     metadata::{key_metadata, load_key_metadata},
     offline::parse::{INCREMENT, not_mergeable},
     raw_change,
@@ -140,15 +140,24 @@ impl CollectionType for Maps {
         metadata: Metadata,
         writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError> {
+        let returns = ReturnPreference::Minimal;
         let command = match metadata {
             Metadata::Map { fields, ttl_s } => {
                 let deadline = |ttl_s: u64| writer.context.now_ms + ttl_s.min(MAX_TTL_S) * 1_000;
                 let lifetime = Lifetime::Set(ttl_s.map(deadline));
-                MapCommand::Put { fields, lifetime }
+                MapCommand::Put {
+                    fields,
+                    lifetime,
+                    returns,
+                }
             }
             Metadata::Fields(patch) => {
                 let lifetime = Lifetime::Keep;
-                MapCommand::Patch { patch, lifetime }
+                MapCommand::Patch {
+                    patch,
+                    lifetime,
+                    returns,
+                }
             }
             other => return load_key_metadata(id, other, writer),
         };
@@ -173,10 +182,12 @@ fn parse_write(body: &mut WriteBody, now_ms: u64) -> Result<(EntityId, MapComman
         "put" => MapCommand::Put {
             fields: read_object(required("fields", body.fields.take())?)?,
             lifetime: take_lifetime(now_ms, body)?.or_remove(),
+            returns: ReturnPreference::default(),
         },
         "patch" => MapCommand::Patch {
             patch: take_patch(body)?,
             lifetime: take_lifetime(now_ms, body)?,
+            returns: ReturnPreference::default(),
         },
         "increment" => {
             let field = required("field", body.field.take())?;

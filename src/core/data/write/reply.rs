@@ -65,8 +65,9 @@ pub enum Reply {
     },
     /// The fields of a map after the write.
     Map {
-        /// The whole map, also the fields that the write has not changed.
-        fields: MapFields,
+        /// The whole map, also the fields that the write has not changed. `None` if the client
+        /// prefers a minimal reply.
+        fields: Option<MapFields>,
         /// The time when the map expires, if it does (milliseconds since 1970).
         expires_ms: Option<u64>,
         /// True if the write created the map.
@@ -178,7 +179,7 @@ impl Reply {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.author.len() + message.body.len(),
-            Self::Map { fields, .. } => fields.bytes(),
+            Self::Map { fields, .. } => fields.as_ref().map_or(0, MapFields::bytes),
             Self::Feature(reply) => reply.bytes(),
             Self::Transaction(replies) => replies.iter().map(Self::bytes).sum(),
             Self::Merged { outcome, .. } => outcome

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::{
-    openapi::describe::{FencingHeaders, IdempotencyKeyHeader, SessionTokenHeader},
+    openapi::describe::{FencingHeaders, IdempotencyKeyHeader, PreferHeader, SessionTokenHeader},
     problem::Problem,
     request::{ApiRequest, ApiResult, conditions, idempotency, ok_json, with_token},
     state::{HttpState, MissingFeature},
@@ -37,7 +37,7 @@ pub(crate) const MAX_WRITES_PER_BATCH: usize = 1_000;
 /// With `Idempotency-Key`, a batch may only count counters, post messages and create contacts.
 #[utoipa::path(
     post, path = "/v1/batch", tag = "data: sync", operation_id = "batch",
-    params(IdempotencyKeyHeader, FencingHeaders, SessionTokenHeader),
+    params(IdempotencyKeyHeader, PreferHeader, FencingHeaders, SessionTokenHeader),
     request_body(
         content = BatchBody,
         example = json!({
@@ -59,6 +59,7 @@ pub(crate) const MAX_WRITES_PER_BATCH: usize = 1_000;
 pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
     let lease = conditions::lease(request.headers())?;
+    let returns = request.return_preference();
     let BatchBody { writes } = request.json().await?;
     if !(1..=MAX_WRITES_PER_BATCH).contains(&writes.len()) {
         let detail = format!("writes must be a list of 1 to {MAX_WRITES_PER_BATCH} writes");
@@ -92,6 +93,9 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
             .map(|key| idempotency::key_in_batch(key, index));
         let mut write = read_write(&request.state, write, key.as_deref())?;
         write.preconditions.lease.clone_from(&lease);
+        if let Command::Map(command) = &mut write.command {
+            command.prefer(returns);
+        }
         Ok(write)
     });
     let writes =

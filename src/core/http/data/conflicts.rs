@@ -8,7 +8,9 @@ use utoipa::IntoParams;
 
 use crate::{
     live::filter::read_filter,
-    openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
+    openapi::describe::{
+        ConditionalHeaders, FencingHeaders, MapPath, PreferHeader, SessionTokenHeader,
+    },
     request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, PageQuery, Path, ok_json, page},
 };
 
@@ -128,11 +130,17 @@ pub(crate) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>
 #[utoipa::path(
     post, path = "/v1/maps/{key}/conflicts/{conflict}/choose", tag = "data: conflicts",
     operation_id = "chooseMapConflict",
-    params(MapPath, ConflictPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(
+        MapPath, ConflictPath, ConditionalHeaders, PreferHeader, FencingHeaders, SessionTokenHeader
+    ),
     request_body(content = Option<Nothing>),
     responses(
         (
             status = 200, description = "The fields", body = Object,
+            headers(("Grapevine-Expires" = String))
+        ),
+        (
+            status = 204, description = "Written, with `Prefer: return=minimal`",
             headers(("Grapevine-Expires" = String))
         ),
         (
@@ -154,11 +162,17 @@ pub(crate) async fn choose(
 #[utoipa::path(
     post, path = "/v1/maps/{key}/conflicts/{conflict}/dismiss", tag = "data: conflicts",
     operation_id = "dismissMapConflict",
-    params(MapPath, ConflictPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(
+        MapPath, ConflictPath, ConditionalHeaders, PreferHeader, FencingHeaders, SessionTokenHeader
+    ),
     request_body(content = Option<Nothing>),
     responses(
         (
             status = 200, description = "The fields", body = Object,
+            headers(("Grapevine-Expires" = String))
+        ),
+        (
+            status = 204, description = "Written, with `Prefer: return=minimal`",
             headers(("Grapevine-Expires" = String))
         ),
         (
@@ -184,6 +198,6 @@ async fn settle(
     let preconditions = request.preconditions()?;
     request.caller.rights().check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
-    let command = MapCommand::Settle(conflict, settlement);
+    let command = MapCommand::Settle(conflict, settlement, request.return_preference());
     request.write(id, command, preconditions).await
 }

@@ -29,6 +29,8 @@ pub type SessionTokenHeader = CompiledOnce<headers::SessionToken>;
 pub type ConditionalHeaders = CompiledOnce<headers::Conditions>;
 /// The header `Idempotency-Key`, for a route whose repeated requests take effect only once.
 pub type IdempotencyKeyHeader = CompiledOnce<headers::IdempotencyKey>;
+/// The header `Prefer`, for a write that returns a whole map.
+pub(crate) type PreferHeader = CompiledOnce<headers::Prefer>;
 /// The header `Grapevine-Skip-Damaged`.
 pub type SkipDamagedHeader = CompiledOnce<headers::SkipDamaged>;
 /// The headers `Grapevine-Lease` and `Grapevine-Fencing-Token`.

@@ -89,6 +89,16 @@ pub struct IdempotencyKey {
     key: Option<String>,
 }
 
+/// A write whose client does not need the map.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+pub(crate) struct Prefer {
+    /// With `return=minimal` (RFC 7240), a write does not return the fields of a map or its entity
+    /// tag, which is faster for a large map. The status is then 204, or 201 without a body.
+    #[param(rename = "Prefer")]
+    prefer: Option<String>,
+}
+
 /// An export from a node with a damaged disk.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]

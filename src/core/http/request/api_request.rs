@@ -10,13 +10,15 @@ use axum::{
 };
 use grapevine_api::SKIP_DAMAGED_HEADER;
 use grapevine_model::{EntityId, Role};
-use grapevine_service::{Caller, Command, Preconditions, Reader, ServiceError, Session, Write};
+use grapevine_service::{
+    Caller, Command, Preconditions, Reader, ReturnPreference, ServiceError, Session, Write,
+};
 use grapevine_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, value::RawValue};
 
 use super::{
-    body, conditions, header_lookup, idempotency, json,
+    body, conditions, header_lookup, idempotency, json, prefer,
     query::{self, NoQuery},
     shares,
 };
@@ -92,6 +94,11 @@ impl<Q> ApiRequest<Q> {
     /// Reads `If-Match` and `If-None-Match`.
     pub fn preconditions(&self) -> Result<Preconditions, Problem> {
         Ok(conditions::read(&self.parts.headers)?)
+    }
+
+    /// Reads the header `Prefer`.
+    pub(crate) fn return_preference(&self) -> ReturnPreference {
+        prefer::read(&self.parts.headers)
     }
 
     /// Returns the idempotency key, if there is one.

@@ -39,8 +39,8 @@ impl WriteOutcome {
     pub fn new(json: Option<Vec<u8>>, is_new: bool, tag: Option<Tag>) -> Self {
         Self {
             status: match json {
+                _ if is_new => StatusCode::CREATED,
                 None => StatusCode::NO_CONTENT,
-                Some(_) if is_new => StatusCode::CREATED,
                 Some(_) => StatusCode::OK,
             },
             tag: tag.or_else(|| json.as_deref().map(Tag::from_content)),
@@ -52,7 +52,9 @@ impl WriteOutcome {
         let (json, is_new, tag) = match reply {
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
             Reply::Number { number, tag, .. } => (Some(to_json(number)?), false, Some(tag.clone())),
-            Reply::Map { fields, is_new, .. } => (Some(to_json(fields)?), *is_new, None),
+            Reply::Map { fields, is_new, .. } => {
+                (fields.as_ref().map(to_json).transpose()?, *is_new, None)
+            }
             Reply::FieldNumber(number) => {
                 // The tag of the map would need all its fields.
                 let outcome = Self::new(Some(to_json(number)?), false, None);

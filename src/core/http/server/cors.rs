@@ -27,7 +27,7 @@ const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PAT
 const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, If-Match, If-None-Match, Idempotency-Key, Grapevine-Token, \
      Grapevine-Lease, Grapevine-Fencing-Token, Grapevine-Write-Concern, Grapevine-Skip-Damaged, \
-     Grapevine-File-Key, Last-Event-ID, X-Request-Id, Accept, traceparent, tracestate",
+     Grapevine-File-Key, Last-Event-ID, X-Request-Id, Accept, Prefer, traceparent, tracestate",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, Grapevine-Version, \

@@ -16,6 +16,16 @@ use crate::{
     CommandWriter, Lifetime, MapFields, Preconditions, RecordJudge, Reply, ServiceError, Tag,
 };
 
+/// The content of the reply to a write of a map (the preference `return` of RFC 7240).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReturnPreference {
+    /// All fields of the map, which takes time in proportion to their number.
+    #[default]
+    Representation,
+    /// No fields.
+    Minimal,
+}
+
 /// A change of a map.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum MapCommand {
@@ -25,6 +35,8 @@ pub enum MapCommand {
         fields: Object<String, Value>,
         /// The change of the deadline.
         lifetime: Lifetime,
+        /// The content of the reply.
+        returns: ReturnPreference,
     },
     /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is
     /// missing.
@@ -33,16 +45,30 @@ pub enum MapCommand {
         patch: Object<String, Value>,
         /// The change of the deadline.
         lifetime: Lifetime,
+        /// The content of the reply.
+        returns: ReturnPreference,
     },
     /// Adds to the number in a field. A missing field stands at 0.
     Add(String, i64, Lifetime),
     /// Deletes the map.
     Delete,
     /// Settles the conflict with this id, and all others of its path.
-    Settle(String, Settlement),
+    Settle(String, Settlement, ReturnPreference),
 }
 
 impl MapCommand {
+    /// Sets the content of the reply, if this command can return the whole map.
+    pub const fn prefer(&mut self, preference: ReturnPreference) {
+        match self {
+            Self::Put { returns, .. }
+            | Self::Patch { returns, .. }
+            | Self::Settle(_, _, returns) => {
+                *returns = preference;
+            }
+            Self::Add(..) | Self::Delete => {}
+        }
+    }
+
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Put { .. } => "maps put",
@@ -74,41 +100,51 @@ impl MapCommand {
                 map.map(|map| Tag::from_json(&map.to_json())).transpose()
             })?;
             let is_new = !write.exists();
-            let written = |cells| {
-                Ok(reply(
-                    edit.entity,
-                    judge.admit(edit, cells)?,
-                    now_ms,
-                    is_new,
-                ))
+            let written = |cells, returns| {
+                let cells = judge.admit(edit, cells)?;
+                Ok(reply(edit.entity, cells, now_ms, is_new, returns))
             };
             let with_lifetime = |mut cells, lifetime: Lifetime| {
                 lifetime.add_cells(&mut cells, edit, now_ms);
                 cells
             };
             match self {
-                Self::Put { fields, lifetime } => {
+                Self::Put {
+                    fields,
+                    lifetime,
+                    returns,
+                } => {
                     let fields = read_fields(fields, is_limited)?;
                     let expires_ms =
                         lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
-                    written(write.put(&fields, expires_ms))
+                    written(write.put(&fields, expires_ms), returns)
                 }
                 Self::Patch { patch, .. } if patch.is_empty() && is_new => Err(no_map()),
-                Self::Patch { patch, lifetime } => {
+                Self::Patch {
+                    patch,
+                    lifetime,
+                    returns,
+                } => {
                     let patch = Patch::from_json(patch)?;
                     let cells = if is_guard {
                         write.patch_guard(&patch)
                     } else {
                         write.patch(&patch)
                     };
-                    written(with_lifetime(cells, lifetime))
+                    written(with_lifetime(cells, lifetime), returns)
                 }
-                Self::Settle(conflict, settlement) => {
+                Self::Settle(conflict, settlement, returns) => {
                     judge.check_settlement()?;
                     let cells = write
                         .settle(&conflict, settlement)
                         .ok_or_else(no_conflict)?;
-                    Ok(reply(edit.entity, judge.admit(edit, cells)?, now_ms, false))
+                    Ok(reply(
+                        edit.entity,
+                        judge.admit(edit, cells)?,
+                        now_ms,
+                        false,
+                        returns,
+                    ))
                 }
                 Self::Add(name, by, lifetime) => {
                     map::check_field(&name)?;
@@ -157,15 +193,23 @@ fn no_conflict() -> ServiceError {
 }
 
 /// Returns `cells` and a reply with the changed map.
-fn reply(entity: &Entity, cells: Mutation, now_ms: u64, is_new: bool) -> (Mutation, Reply) {
+fn reply(
+    entity: &Entity,
+    cells: Mutation,
+    now_ms: u64,
+    is_new: bool,
+    returns: ReturnPreference,
+) -> (Mutation, Reply) {
     let after = cells.after(entity);
     let map = Map::read(after, now_ms);
     let reply = Reply::Map {
-        fields: if after.is_large() {
-            MapFields::Large(after.clone(), now_ms)
-        } else {
-            MapFields::Json(map.as_ref().map_or_default(Map::to_json))
-        },
+        fields: (returns == ReturnPreference::Representation).then(|| {
+            if after.is_large() {
+                MapFields::Large(after.clone(), now_ms)
+            } else {
+                MapFields::Json(map.as_ref().map_or_default(Map::to_json))
+            }
+        }),
         is_new: is_new && map.is_some(),
         expires_ms: map.and_then(|map| map.expires_ms),
     };
