@@ -14,11 +14,11 @@ use std::sync::{Arc, Mutex, MutexGuard, Once};
 use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
-    Collection, Cut, Horizon, KeyRanges, LeafId, Moment, Origin, PartitionId, PartitionSet,
-    PartitionState, Position, ResetMark, Since,
+    Collection, Cut, Horizon, LeafId, Moment, Origin, PartitionId, PartitionSet, PartitionState,
+    Position, ResetMark, Since,
 };
 use grapevine_store::{
-    DeltaBudget, RequiredWrites, Rows, Snapshot, State, Store, StoreError, visit_changed,
+    DeltaBudget, RequiredWrites, Rows, Selection, Snapshot, State, Store, StoreError, visit_changed,
 };
 
 use crate::{
@@ -389,7 +389,7 @@ impl Positions {
         Ok(horizon)
     }
 
-    /// Returns the next page of changes after `start`, with the entities in `ranges`.
+    /// Returns the next page of changes after `start`, with the entities in `selection`.
     /// `position` is the position of `view`, which has no layout. Blocks while it reads.
     pub fn read(
         &self,
@@ -397,7 +397,7 @@ impl Positions {
         position: Position,
         start: Option<Since>,
         budget: DeltaBudget,
-        ranges: &KeyRanges,
+        selection: &Selection<'_>,
     ) -> Result<ChangesRead, PositionError> {
         if let Some(since) = &start {
             self.check_usable(&view.snapshot, since)?;
@@ -410,7 +410,7 @@ impl Positions {
             here,
             start,
             budget,
-            ranges,
+            selection,
             &cut,
         )
     }

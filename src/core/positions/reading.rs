@@ -10,11 +10,10 @@
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Cut, EntityId, KeyRanges, LogCursor, Moment, PageCursor, PartitionId, Position, Since,
-    short_hash,
+    Cut, EntityId, LogCursor, Moment, PageCursor, PartitionId, Position, Since, short_hash,
 };
 use grapevine_store::{
-    ChangesCursor, ChangesPage, DeltaBudget, PositionError, Rows, State, read_changes,
+    ChangesCursor, ChangesPage, DeltaBudget, PositionError, Rows, Selection, State, read_changes,
 };
 
 use crate::CheckpointReader;
@@ -38,7 +37,7 @@ impl ChangesRead {
     }
 }
 
-/// Reads the next page of changes after `start`, with the entities in `ranges`.
+/// Reads the next page of changes after `start`, with the entities in `selection`.
 /// `state` is the state of `rows`, and `position` the position of a client that has read all of
 /// them. `cut` returns the cut of a moment.
 pub fn read_since(
@@ -47,7 +46,7 @@ pub fn read_since(
     (state, position): (&State, Position),
     start: Option<Since>,
     budget: DeltaBudget,
-    ranges: &KeyRanges,
+    selection: &Selection<'_>,
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
     let reading = begin_page(reader, rows, (state, position), start)?;
@@ -66,7 +65,8 @@ pub fn read_since(
             && reading.base_hash.is_some()
             && reading.base_hash == Some(base_hash(base, reading.partition)),
     };
-    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, ranges)?;
+    let ChangesPage { entities, next } =
+        read_changes(rows, state, base, cursor, budget, selection)?;
     let since = match next {
         None => last_position(&reading),
         Some(next) => Since::Page(PageCursor {

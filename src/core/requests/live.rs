@@ -76,6 +76,7 @@ impl ChangeReads {
                 since,
                 budget,
                 selection,
+                filters: Vec::new(),
             },
         )
     }

@@ -18,7 +18,9 @@ use grapevine_data::{
     Caller, CommitResult, DataView, MapSearch, Matches, Replies, RequestQuotas, ServiceError,
     Write, WriteList,
 };
-use grapevine_model::{KeyRanges, PartitionId, PartitionSet, Position, Since, Topic};
+use grapevine_model::{
+    KeyRanges, PartitionId, PartitionSet, Position, Since, Topic, map::FieldFilter,
+};
 use grapevine_positions::{ChangesRead, CutView};
 use grapevine_store::{DeltaBudget, Erased, RequiredWrites, Snapshot};
 use grapevine_util::future::BoxFuture;
@@ -250,6 +252,8 @@ pub struct PageQuery {
     pub budget: DeltaBudget,
     /// The keys that the client wants and may read.
     pub selection: KeyRanges,
+    /// Prefixes with their field filters, if the page may lack the maps that do not match.
+    pub filters: Vec<(String, FieldFilter)>,
 }
 
 /// The shard map of the cluster; `None` until it has a layout. That never changes back.

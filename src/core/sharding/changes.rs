@@ -11,12 +11,14 @@ use futures_util::future::join_all;
 use grapevine_cluster::calls::{Call, Handler};
 use grapevine_crdt::raw::Entity;
 use grapevine_data::ServiceError;
-use grapevine_model::{Cut, EntityId, Horizon, KeyRanges, LogCursor, PartitionId, PartitionSet};
+use grapevine_model::{
+    Cut, EntityId, Horizon, KeyRanges, LogCursor, PartitionId, PartitionSet, map::FieldFilter,
+};
 use grapevine_positions::{base_hash, retains_deletions_in};
 use grapevine_requests::{ServiceCall, ServiceCallError};
 use grapevine_store::{
-    ChangesCursor, DeltaBudget, PositionError, RequiredWrites, Snapshot, State, read_changes,
-    run_blocking,
+    ChangesCursor, DeltaBudget, PositionError, RequiredWrites, Selection, Snapshot, State,
+    read_changes, run_blocking,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Semaphore, time::Instant};
@@ -45,6 +47,7 @@ pub(crate) struct ChangesCall {
     needs: RequiredWrites,
     start: PageStart,
     selection: KeyRanges,
+    filters: Vec<(String, FieldFilter)>,
     max_entities: usize,
     max_bytes: usize,
 }
@@ -68,6 +71,8 @@ pub(super) struct ChangeRange<'a> {
     /// The known cut. It includes `base`, unless the client accepts a node that is behind.
     pub(super) known: &'a State,
     pub(super) selection: &'a KeyRanges,
+    /// Prefixes with their field filters, if a page may lack the maps that do not match.
+    pub(super) filters: &'a [(String, FieldFilter)],
 }
 
 impl PageStart {
@@ -111,6 +116,7 @@ impl ChangeRange<'_> {
             needs: RequiredWrites::from_vectors(partitions, |id| &self.known.partition(id).vector),
             start,
             selection: self.selection.clone(),
+            filters: self.filters.to_vec(),
             max_entities: budget.entities,
             max_bytes: budget.bytes,
         }
@@ -184,7 +190,8 @@ impl ChangesCall {
             entities: self.max_entities,
             bytes: self.max_bytes,
         };
-        let page = read_changes(snapshot, &state, base, cursor, budget, &self.selection)?;
+        let selection = Selection::filtered(snapshot, &self.selection, &self.filters, budget)?;
+        let page = read_changes(snapshot, &state, base, cursor, budget, &selection)?;
         Ok(ChangesResponse {
             entities: page.entities,
             next: page.next.map(|next| PageStart {

@@ -210,6 +210,7 @@ impl Follower {
             base: Some(&base),
             known: &view.state,
             selection: &selection,
+            filters: &[],
         };
         let router = &self.coordinator.router;
         let mut changed = range.changed();
@@ -285,8 +286,8 @@ impl Follower {
             let entities = page.entities.iter();
             let watched = entities.filter(|(id, _)| self.listeners.has_listener(id));
             let items = watched.filter_map(|(id, entity)| {
-                let dots = due_dots(id, entity.dots())?;
                 let known = base.vector(id.partition());
+                let dots = due_dots(id, entity.uncovered_dots(known))?;
                 let is_local = is_changed_by(writer, entity, known);
                 let json = self
                     .coordinator

@@ -210,6 +210,7 @@ impl Coordinator {
                 since,
                 budget,
                 ref selection,
+                ref filters,
             } = query;
             if let Some(since) = &since {
                 check_losses(view, since, selection)?;
@@ -230,6 +231,7 @@ impl Coordinator {
                 base: base.as_ref(),
                 known: &view.state,
                 selection,
+                filters,
             };
             let start = PageStart {
                 partition: reading.partition,

@@ -75,11 +75,12 @@ pub use reading::families::{
 };
 pub use reading::history::read_history;
 pub use reading::index::indexed;
-pub use reading::listing::{Listing, list_entities};
+pub use reading::listing::{Listed, Listing, list_entities};
 pub use reading::partition_pages::{
     compare_listing, read_entities, read_listing, read_scoped_digest, read_state,
 };
 pub use reading::required_writes::{CompactWrites, RequiredWrites};
+pub use reading::selection::Selection;
 pub use replica_id::has_store_mark;
 pub use row_value::RowValue;
 pub use rows::{

@@ -12,3 +12,4 @@ pub(crate) mod listing;
 pub(crate) mod partition_pages;
 pub(crate) mod required_writes;
 pub(super) mod selected_log;
+pub(crate) mod selection;

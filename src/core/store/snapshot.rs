@@ -22,7 +22,7 @@ use super::{
     StoredEntity, Table, Visit,
     files::memtable::{Lookup, Memtable, ScannedRow},
     list_entities, read_delta, read_entity,
-    reading::{history::history_keys, listing::list_indexed},
+    reading::{history::history_keys, listing::list_in},
     row_format,
     rows::{Order, require},
 };
@@ -142,8 +142,7 @@ impl Snapshot {
         Ok(is_damaged || is_in_memtable || self.data.may_have_entity(&prefix)?)
     }
 
-    /// Calls `visit` for the entities of a listing in the order of their keys, hidden ones too,
-    /// until it breaks.
+    /// Calls `visit` for the entities of a listing in the order of their keys, until it breaks.
     pub fn list(
         &self,
         listing: &Listing<'_>,
@@ -165,24 +164,7 @@ impl Snapshot {
         } else {
             Order::Ascending
         };
-        list_indexed(self, Table::Entities, partitions, order, listing, visit)
-    }
-
-    /// Like [`Self::list`], for the entities that may have conflicts. The model of the collection
-    /// decides whether one really has conflicts.
-    pub fn list_conflicting(
-        &self,
-        listing: &Listing<'_>,
-        visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
-    ) -> Result<(), StoreError> {
-        list_indexed(
-            self,
-            Table::Conflicts,
-            PartitionSet::ALL,
-            Order::Ascending,
-            listing,
-            visit,
-        )
+        list_in(self, partitions, order, listing, visit)
     }
 
     /// Returns one page of the cells of `partition` that `base` does not cover.

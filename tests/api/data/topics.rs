@@ -325,11 +325,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
     let store = server.store_of(&topic.settings_id());
     let snapshot = store.snapshot();
     let mut found = None;
-    let listing = grapevine_store::Listing {
-        collection: grapevine_model::Collection::Topics,
-        prefix: record,
-        after: None,
-    };
+    let listing = grapevine_store::Listing::new(grapevine_model::Collection::Topics, record, None);
     snapshot
         .list(&listing, &mut |id, _| {
             found = Some(id);

@@ -402,7 +402,7 @@ impl World {
             here,
             since,
             budget,
-            &KeyRanges::with_prefix(None, ""),
+            &(&KeyRanges::with_prefix(None, "")).into(),
             &cut,
         );
         let now_ms = self.now_ms;

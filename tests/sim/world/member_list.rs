@@ -86,11 +86,7 @@ impl World {
 
     /// Returns the members that a node knows.
     pub(crate) fn members(&self, number: usize) -> Vec<Entry> {
-        let listing = Listing {
-            collection: Collection::Members,
-            prefix: "",
-            after: None,
-        };
+        let listing = Listing::new(Collection::Members, "", None);
         let incarnations = self.owners.keys();
         let keys: Vec<(String, ReplicaId)> = incarnations
             .map(|incarnation| (incarnation.to_string(), *incarnation))
@@ -114,11 +110,7 @@ impl World {
 
     /// Returns the evictions that a node knows.
     pub(crate) fn evictions(&self, number: usize) -> Vec<Eviction> {
-        let listing = Listing {
-            collection: Collection::Members,
-            prefix: "evicted/",
-            after: None,
-        };
+        let listing = Listing::new(Collection::Members, "evicted/", None);
         let mut evictions = Vec::new();
         list_entities(&self.nodes[number].rows, &listing, &mut |id, entity| {
             let entry_state = entry_state(&entity, |dot| self.member_list_has(number, dot));

@@ -59,7 +59,6 @@ pub trait RemoteRows: Rows + Debug + Send + Sync {
     fn list_entities(
         &self,
         listing: &Listing<'_>,
-        only_conflicting: bool,
         visit: &mut VisitEntity<'_>,
     ) -> Result<(), StoreError>;
 
@@ -169,19 +168,7 @@ impl DataView {
     ) -> Result<(), StoreError> {
         match self {
             Self::Local(snapshot) => snapshot.list(listing, visit),
-            Self::Cluster(rows) => rows.list_entities(listing, false, visit),
-        }
-    }
-
-    /// Like [`Snapshot::list_conflicting`].
-    pub fn list_conflicting(
-        &self,
-        listing: &Listing<'_>,
-        visit: &mut VisitEntity<'_>,
-    ) -> Result<(), StoreError> {
-        match self {
-            Self::Local(snapshot) => snapshot.list_conflicting(listing, visit),
-            Self::Cluster(rows) => rows.list_entities(listing, true, visit),
+            Self::Cluster(rows) => rows.list_entities(listing, visit),
         }
     }
 

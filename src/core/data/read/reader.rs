@@ -5,7 +5,7 @@
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, Role};
-use grapevine_store::break_if;
+use grapevine_store::{Listed, break_if};
 
 use crate::{Caller, DataView, Page, PageBuilder, PageRequest, ServiceError};
 
@@ -77,9 +77,24 @@ impl Reader {
             .await
     }
 
-    /// Lists the entities of `collection`. `show` renders one, or returns `None` if it is hidden.
+    /// Lists the visible entities of `collection`. `show` renders one, or returns `None` to leave it
+    /// out, as it must for a hidden one.
     pub async fn list(
         self,
+        collection: Collection,
+        request: PageRequest,
+        show: impl Fn(&Self, &EntityId, &Entity) -> Result<Option<Vec<u8>>, ServiceError>
+        + Send
+        + 'static,
+    ) -> Result<Page, ServiceError> {
+        self.list_only(Listed::Visible, collection, request, show)
+            .await
+    }
+
+    /// Like [`Self::list`], for the `listed` entities.
+    pub async fn list_only(
+        self,
+        listed: Listed,
         collection: Collection,
         request: PageRequest,
         show: impl Fn(&Self, &EntityId, &Entity) -> Result<Option<Vec<u8>>, ServiceError>
@@ -95,7 +110,7 @@ impl Reader {
         let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             page.fill(&ranges, request.after.as_deref(), |page, range, listing| {
-                Ok(reader.view.list(listing, &mut |id, entity| {
+                Ok(reader.view.list(&listing.only(listed), &mut |id, entity| {
                     break_if(range.is_exact && !range.allows(&id))?;
                     let flow = page.take(id.key(), || show(reader, &id, &entity));
                     page.count(&entity);

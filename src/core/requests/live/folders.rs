@@ -67,6 +67,7 @@ impl ChangeReads {
             since: None,
             budget: PAGE,
             selection: vec![guard_range(&folder)].into(),
+            filters: Vec::new(),
         };
         let user = caller.clone();
         let judge = move |page: ChangesRead| {

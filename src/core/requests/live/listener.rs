@@ -368,6 +368,7 @@ impl Listener {
             since: Some(since),
             budget: PAGE,
             selection,
+            filters: Vec::new(),
         };
         let (items, since) = self.source.read_page(&self.caller, query, render).await?;
         // A later page may have the revocation, so each page reads all guards.

@@ -131,7 +131,7 @@ impl ChangeReads {
                 });
             }
         }
-        let is_first = since.as_ref().and_then(Since::base).is_none();
+        let is_first = is_first_reading(since.as_ref());
         let renderer = Arc::new(PageRenderer {
             changes: self.renderer.clone(),
             filter,
@@ -169,6 +169,11 @@ impl ChangeReads {
         } else {
             MAX_FILTERED_READS
         };
+        // Any other reading must name the maps that have left the filter, or are deleted.
+        let needs_only_matches = is_first_reading(since.as_ref()) && !renderer.lists_left;
+        let filters = needs_only_matches
+            .then(|| renderer.filter.fields.clone())
+            .unwrap_or_default();
         let mut items = Vec::new();
         let start = since;
         let mut rest = budget;
@@ -181,6 +186,7 @@ impl ChangeReads {
                 since,
                 budget: rest,
                 selection: selection.clone(),
+                filters: filters.clone(),
             };
             let (result, next) = self.read_page(caller, query, render).await?;
             let (changes, bytes) = result?;
@@ -207,6 +213,10 @@ impl ChangeReads {
             }
         }
     }
+}
+
+fn is_first_reading(since: Option<&Since>) -> bool {
+    since.and_then(Since::base).is_none()
 }
 
 /// Returns false if the JSON of this many stored bytes surely fits into a response.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use grapevine_data::{Caller, ServiceError};
 use grapevine_model::{KeyRanges, Origin, PartitionSet, Since, Topic};
 use grapevine_positions::{ChangesRead, CutView, Positions, loss_count_of};
-use grapevine_store::{Erased, PositionError, RequiredWrites, Snapshot};
+use grapevine_store::{Erased, PositionError, RequiredWrites, Selection, Snapshot};
 use grapevine_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
@@ -132,11 +132,17 @@ impl LocalReplicas {
 }
 
 fn read_stored_page(positions: &Positions, page: &PageQuery) -> Result<ChangesRead, ServiceError> {
+    let selection = Selection::filtered(
+        &page.view.snapshot,
+        &page.selection,
+        &page.filters,
+        page.budget,
+    )?;
     Ok(positions.read(
         &page.view,
         page.position,
         page.since,
         page.budget,
-        &page.selection,
+        &selection,
     )?)
 }

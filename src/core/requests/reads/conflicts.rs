@@ -17,7 +17,7 @@ use grapevine_model::{
     map::{Map, MapConflicts},
     rfc3339, short_hash,
 };
-use grapevine_store::break_if;
+use grapevine_store::{Listed, break_if};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -256,7 +256,8 @@ impl ConflictList {
             &ranges,
             after.map(|after| after.id.key()),
             |page, range, listing| {
-                Ok(reader.view.list_conflicting(listing, &mut |id, entity| {
+                let listing = listing.only(Listed::Conflicting);
+                Ok(reader.view.list(&listing, &mut |id, entity| {
                     break_if(!range.allows(&id))?;
                     visit(page, &id, &entity)
                 })?)

@@ -89,6 +89,7 @@ impl Replica {
             base,
             known,
             selection,
+            filters: &[],
         };
         let call = range.call(partition().into(), start, ONE);
         call.read(&self.store.snapshot(), horizon, Uuid::from_u128(store))

@@ -427,13 +427,12 @@ impl RemoteRows for ClusterRows {
     fn list_entities(
         &self,
         listing: &Listing<'_>,
-        only_conflicting: bool,
         visit: &mut VisitEntity<'_>,
     ) -> Result<(), StoreError> {
         let source = RowSource::Entities {
             collection: listing.collection,
             prefix: listing.prefix.to_owned(),
-            only_conflicting,
+            listed: listing.listed,
         };
         let from = listing
             .after

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use grapevine_cluster::calls::{Call, Handler};
 use grapevine_crdt::raw::Entity;
 use grapevine_data::ServiceError;
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, StoreHooks};
+use grapevine_model::{EntityId, PartitionId, PartitionSet, Partitioning, StoreHooks};
 use grapevine_requests::ServiceCall;
 use grapevine_store::{
     Listing, RequiredWrites, Rows, Snapshot, StoreError, Table, break_on_error, list_families,
@@ -176,8 +176,12 @@ impl RowPageBuilder {
             RowSource::Entities {
                 collection,
                 prefix,
-                only_conflicting,
-            } => self.list(snapshot, (*collection, prefix), from, *only_conflicting),
+                listed,
+            } => {
+                let after = resume_after(from);
+                let listing = Listing::new(*collection, prefix, after.as_deref());
+                self.list(snapshot, &listing.only(*listed))
+            }
             RowSource::Families { collection, prefix } => {
                 let Partitioning::Families { separator, .. } = collection.rules().partitioning
                 else {
@@ -193,15 +197,7 @@ impl RowPageBuilder {
         }
     }
 
-    fn list(
-        &mut self,
-        snapshot: &Snapshot,
-        (collection, prefix): (Collection, &str),
-        from: &[u8],
-        only_conflicting: bool,
-    ) -> Result<(), StoreError> {
-        let after = resume_after(from);
-        let after = after.as_deref();
+    fn list(&mut self, snapshot: &Snapshot, listing: &Listing<'_>) -> Result<(), StoreError> {
         let mut encoded = Ok(());
         let mut visit = |id: EntityId, entity: Entity| {
             let partition = id.partition();
@@ -210,12 +206,7 @@ impl RowPageBuilder {
                 codec::encode(&entity).map(|bytes| self.add_and_stop_after(partition, key, &bytes));
             break_on_error(flow, &mut encoded)
         };
-        let listing = Listing::new(collection, prefix, after);
-        if only_conflicting {
-            snapshot.list_conflicting(&listing, &mut visit)?;
-        } else {
-            snapshot.list(&listing, &mut visit)?;
-        }
+        snapshot.list(listing, &mut visit)?;
         Ok(encoded?)
     }
 

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use grapevine_model::{Collection, PartitionId, PartitionSet};
-use grapevine_store::{RequiredWrites, Table};
+use grapevine_store::{Listed, RequiredWrites, Table};
 use serde::{Deserialize, Serialize};
 
 /// A key and its value.
@@ -22,7 +22,7 @@ pub(super) enum RowSource {
     Entities {
         collection: Collection,
         prefix: String,
-        only_conflicting: bool,
+        listed: Listed,
     },
     /// The names of the families of all partitions, each with its separator. The value is the
     /// number of the partition.

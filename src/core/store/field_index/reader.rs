@@ -1,8 +1,11 @@
 //! Scans the entries of one folder of an index, in the order of their terms and keys.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
-use grapevine_model::{FieldIndex, map::split_term};
+use grapevine_model::{
+    FieldIndex,
+    map::{FieldFilter, split_term},
+};
 
 use crate::{Rows, StoreError, Table, break_on_error, require_intact};
 
@@ -64,6 +67,45 @@ impl IndexReader {
             rows.scan(range, &mut visit_row)?;
         }
         result
+    }
+
+    /// Returns the bounds of the entries that have `term`, and a key under the prefix.
+    #[must_use]
+    pub fn rows_of(&self, term: &[u8]) -> Range<Vec<u8>> {
+        let from = [term, self.prefix.as_bytes()].concat();
+        let to = [&from[..], &[u8::MAX]].concat();
+        from..to
+    }
+
+    /// Visits the keys that can match `filter` by this index of `field`. Returns false if the index
+    /// rules out none, or if `visit` breaks.
+    ///
+    /// Unless the client `may_read_all` of the folder, this reads no key outside the prefix. So its
+    /// cost says nothing about those.
+    pub fn candidates(
+        &self,
+        rows: &dyn Rows,
+        filter: &FieldFilter,
+        field: &str,
+        may_read_all: bool,
+        visit: &mut dyn FnMut(&str) -> ControlFlow<()>,
+    ) -> Result<bool, StoreError> {
+        let ranges = match (filter.index_terms(field), filter.index_range(field)) {
+            (Some(terms), _) => terms.iter().map(|term| self.rows_of(term)).collect(),
+            (None, Some(range)) if may_read_all => vec![range],
+            (None, _) => return Ok(false),
+        };
+        let mut flow = ControlFlow::Continue(());
+        for range in ranges.iter().filter(|range| !range.is_empty()) {
+            self.scan(rows, &range.start, &range.end, false, &mut |_, key| {
+                flow = visit(key);
+                flow
+            })?;
+            if flow.is_break() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn parse<'r>(&self, row: &'r [u8]) -> Option<(&'r [u8], &'r str)> {

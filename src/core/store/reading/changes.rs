@@ -8,9 +8,9 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{Dot, Entity, VersionVector};
-use grapevine_model::{Cut, EntityId, KeyRanges, PartitionId};
+use grapevine_model::{Cut, EntityId, PartitionId};
 
-use super::selected_log::SelectedLog;
+use super::{selected_log::SelectedLog, selection::Selection};
 use crate::{DeltaBudget, Rows, State, StoreError, read_entity};
 
 /// A page examines at most this many writes to its ranges for each entity that it may hold. So it
@@ -50,20 +50,20 @@ pub struct ChangesPage {
     pub next: Option<ChangesCursor>,
 }
 
-/// Returns one page, from `cursor` on, of the entities in `ranges` that changed after `since`.
+/// Returns one page, from `cursor` on, of the entities in `selection` that changed after `since`.
 /// Without `since` the client knows nothing yet, so removed entities are left out. `state` must
 /// belong to `rows`.
 ///
 /// Cost: in each changed partition, proportional to the writes after `since` or to the entities in
-/// `ranges`, whichever is less. With many hundreds of such entities, it is always the writes.
-/// A partition without the folders of `ranges` usually needs no read.
+/// `selection`, whichever is less. With many hundreds of such entities, it is always the writes.
+/// A partition without the folders of `selection` usually needs no read.
 pub fn read_changes(
     rows: &dyn Rows,
     state: &State,
     since: Option<&Cut>,
     cursor: ChangesCursor,
     budget: DeltaBudget,
-    ranges: &KeyRanges,
+    selection: &Selection<'_>,
 ) -> Result<ChangesPage, StoreError> {
     let nothing = VersionVector::default();
     let mut page = ChangesPage {
@@ -89,7 +89,8 @@ pub fn read_changes(
             partition,
             state: current,
             base,
-            ranges,
+            selection,
+            skips_hidden: since.is_none(),
         };
         log.require_intact()?;
         if !log.may_have_entities() {
@@ -135,7 +136,7 @@ pub fn read_changes(
                 };
                 // The log can have several writes of one entity. The entity is sent at its first
                 // uncovered write, which may have been on an earlier page.
-                let first = entity.dots().into_iter().find(|dot| !base.covers(*dot));
+                let first = entity.uncovered_dots(base).first().copied();
                 let is_duplicate = has_same_base && first.is_some_and(|first| first < dot);
                 if is_duplicate || (since.is_none() && !entity.is_visible()) {
                     continue;

@@ -103,7 +103,8 @@ fn scan_range(
 
 /// Calls `visit` for each family of `collection` after the family `after`, with its partition,
 /// until it breaks. Only families whose keys all begin with `prefix` count. The families are sorted
-/// by their names with the separator at the end.
+/// by their names with the separator at the end. If the collection counts its families, the emptied
+/// ones are left out.
 ///
 /// Cost: one seek per partition, and one per visited family.
 pub fn list_families(
@@ -170,23 +171,32 @@ pub fn family_size(
     }))
 }
 
+/// Returns the first key of a partition from `from` on. In a collection that counts its families, it
+/// returns the name and the separator of the first one that has a size.
 fn first_key(
     rows: &dyn Rows,
     collection: Collection,
     partition: PartitionId,
     from: &str,
 ) -> Result<Option<String>, StoreError> {
+    let (table, from, suffix) = match collection.rules().partitioning {
+        Partitioning::Families {
+            separator,
+            are_counted: true,
+        } => {
+            let family = from.split_once(separator).map_or(from, |(name, _)| name);
+            (Table::Sizes, family, separator.to_string())
+        }
+        _ => (Table::Entities, from, String::new()),
+    };
     let start = row_format::collection_key(partition, collection, from);
-    let end = row_format::partition_end(partition);
+    let [_, end] = row_format::prefix_bounds(partition, collection, "");
     let mut first = None;
-    rows.scan(Table::Entities.range(&start, &end), &mut |key, _row| {
+    rows.scan_short(table.range(&start, &end), &mut |key, _row| {
         first = Some(row_format::parse_entity_key(key));
         ControlFlow::Break(())
     })?;
-    let first = first.transpose()?;
-    Ok(first
-        .filter(|id| id.collection() == collection)
-        .map(|id| id.key().to_owned()))
+    Ok(first.transpose()?.map(|id| id.key().to_owned() + &suffix))
 }
 
 #[cfg(test)]

@@ -9,9 +9,9 @@
 use std::ops::ControlFlow;
 
 use grapevine_crdt::raw::{Dot, VersionVector};
-use grapevine_model::{EntityId, KeyRanges, PartitionId, PartitionState, file};
+use grapevine_model::{EntityId, PartitionId, PartitionState, file};
 
-use super::delta::UncoveredLog;
+use super::{delta::UncoveredLog, selection::Selection};
 use crate::{Rows, StoreError, Table, break_if, break_on_error, read_entity, row_format};
 
 /// The cost of finding the start of a range.
@@ -38,14 +38,16 @@ pub(crate) struct LogBatch {
     pub(crate) cost: usize,
 }
 
-/// The writes to `ranges` in one partition that `base` does not cover. The parts of files are left
+/// The writes to a selection in one partition that `base` does not cover. The parts of files are left
 /// out by their keys, so their bytes are never read.
 pub(crate) struct SelectedLog<'a> {
     pub(crate) rows: &'a dyn Rows,
     pub(crate) partition: PartitionId,
     pub(crate) state: &'a PartitionState,
     pub(crate) base: &'a VersionVector,
-    pub(crate) ranges: &'a KeyRanges,
+    pub(crate) selection: &'a Selection<'a>,
+    /// True if the writes to hidden entities may be missing.
+    pub(crate) skips_hidden: bool,
 }
 
 impl SelectedLog<'_> {
@@ -56,7 +58,7 @@ impl SelectedLog<'_> {
 
     /// Returns false if the partition has no entity in the ranges, not even a deleted one.
     pub(crate) fn may_have_entities(&self) -> bool {
-        let ranges = self.ranges.as_slice();
+        let ranges = self.selection.ranges.as_slice();
         ranges.len() > MAX_FILTERED_RANGES
             || ranges.iter().any(|range| {
                 let key =
@@ -75,7 +77,7 @@ impl SelectedLog<'_> {
         let writes = self.base.lag_behind(&self.state.vector);
         let writes = writes.saturating_add(self.state.unclaimed);
         let log_cost = usize::try_from(writes).unwrap_or(usize::MAX);
-        let budget = log_cost.checked_sub(SEEK_COST * self.ranges.as_slice().len())?;
+        let budget = log_cost.checked_sub(SEEK_COST * self.selection.ranges.as_slice().len())?;
         Some(budget.min(MAX_BATCH_COST))
     }
 
@@ -108,7 +110,9 @@ impl SelectedLog<'_> {
         let mut batch = LogBatch::default();
         let mut entities = Vec::new();
         self.visit_entities(&mut |id, row| {
-            if file::is_part(&id) {
+            // A long row is empty here. The hash of a hidden entity is 0.
+            let is_hidden = !row.is_empty() && row_format::stored_hash(row) == 0;
+            if self.skips(&id) || (self.skips_hidden && is_hidden) {
                 batch.cost += 1;
                 return break_if(batch.cost > max_cost);
             }
@@ -128,8 +132,8 @@ impl SelectedLog<'_> {
             } else {
                 row_format::decode_entity(&row)?.entity
             };
-            let dots = entity.dots().into_iter();
-            let new = dots.filter(|dot| Some(*dot) > after && !self.base.covers(*dot));
+            let dots = entity.uncovered_dots(self.base).into_iter();
+            let new = dots.filter(|dot| Some(*dot) > after);
             batch.writes.extend(new.min().map(|dot| (dot, id)));
         }
         batch.writes.sort_unstable_by_key(|(dot, _)| *dot);
@@ -142,18 +146,18 @@ impl SelectedLog<'_> {
         visit: &mut dyn FnMut(EntityId, &[u8]) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         let end = row_format::partition_end(self.partition);
-        let mut next = self.ranges.as_slice().first();
+        let mut next = self.selection.ranges.as_slice().first();
         let mut result = Ok(());
         while let Some(range) = next.take() {
             let from = row_format::collection_key(self.partition, range.collection, &range.prefix);
             let keys = Table::Entities.range(&from, &end);
             self.rows.scan_short(keys, &mut |key, row| {
                 let flow = row_format::parse_entity_key(key).map(|id| {
-                    if self.ranges.contains(&id) {
+                    if self.selection.ranges.contains(&id) {
                         return visit(id, row);
                     }
                     // The ranges before this key have no more entities, so they need no seek.
-                    next = self.ranges.next_after(&id);
+                    next = self.selection.ranges.next_after(&id);
                     ControlFlow::Break(())
                 });
                 break_on_error(flow, &mut result)
@@ -163,7 +167,11 @@ impl SelectedLog<'_> {
     }
 
     fn selects(&self, id: &EntityId) -> bool {
-        self.ranges.contains(id) && !file::is_part(id)
+        self.selection.ranges.contains(id) && !self.skips(id)
+    }
+
+    fn skips(&self, id: &EntityId) -> bool {
+        file::is_part(id) || self.selection.excludes(id)
     }
 
     fn log(&self) -> UncoveredLog<'_> {

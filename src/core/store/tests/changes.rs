@@ -2,6 +2,7 @@
 //! same entities as they.
 
 mod folders;
+mod listing;
 mod ranges;
 
 use std::{collections::BTreeMap, convert::Infallible};
@@ -139,7 +140,14 @@ impl Client {
         };
         let since = self.since.as_ref();
         let all = KeyRanges::with_prefix(None, "");
-        let page = read_changes(&node.rows, &node.state, since, cursor, budget, &all);
+        let page = read_changes(
+            &node.rows,
+            &node.state,
+            since,
+            cursor,
+            budget,
+            &(&all).into(),
+        );
         let ChangesPage { entities, next } = page.expect("rows in memory can be read");
         self.stored.extend(entities);
         let Some(cursor) = next else {

@@ -88,11 +88,7 @@ struct Model {
 }
 
 fn listed<R: Rows>(rows: &R, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
-    let listing = Listing {
-        collection: Collection::Kv,
-        prefix,
-        after,
-    };
+    let listing = Listing::new(Collection::Kv, prefix, after);
     let mut keys = Vec::new();
     list_entities(rows, &listing, &mut |id, _| {
         keys.push(id.key().to_owned());

@@ -1,13 +1,13 @@
 //! Two nodes have a random history. After each step, a query must return what a scan finds.
 
-use std::{cmp::Ordering, convert::Infallible, time::Duration};
+use std::{cmp::Ordering, collections::BTreeSet, convert::Infallible, time::Duration};
 
 use grapevine_crdt::raw::{OrMapView, VersionVector};
 use grapevine_model::{
-    Claim, Op, PartitionId, RejoinBuilder, RejoinCause, Transition,
+    Claim, Collection, KeyRanges, Op, PartitionId, RejoinBuilder, RejoinCause, Transition,
     map::{FieldFilter, Map, MapEdit},
 };
-use grapevine_store::{DeltaBudget, WriteMode, read_state};
+use grapevine_store::{ChangesCursor, DeltaBudget, Selection, WriteMode, read_changes, read_state};
 use grapevine_util::clock::WallClock as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::Xoshiro256PlusPlus as Rng};
 use reqwest::Url;
@@ -235,6 +235,27 @@ async fn list(node: &TestNode, parameters: &[(&str, &str)]) -> TestResult<Vec<Va
     }
 }
 
+/// Returns the sorted keys of a first download of the maps under `prefix` that match `filter`.
+async fn download(node: &TestNode, prefix: &str, filter: &str) -> TestResult<Vec<String>> {
+    let filters = format!(r#"{{"{prefix}": {filter}}}"#);
+    let parameters = [("collection", "maps"), ("where_by_prefix", &filters)];
+    let first = Url::parse_with_params("http://localhost/?limit=2", parameters)?;
+    let first = format!("/v1/changes?{}", first.query().unwrap_or_default());
+    let mut path = first.clone();
+    let mut keys = BTreeSet::new();
+    loop {
+        let page = expect(node.get(&path).await, 200).await;
+        let items = page["items"].as_array().ok_or("no items")?.iter();
+        let items = items.filter(|item| !item["value"].is_null());
+        keys.extend(items.filter_map(|item| item["key"].as_str().map(str::to_owned)));
+        let Some(next) = page["next"].as_str() else {
+            keys.retain(|key| key.starts_with(prefix));
+            return Ok(Vec::from_iter(keys));
+        };
+        path = format!("{first}&since={next}");
+    }
+}
+
 async fn compare_query_with_scan(node: &TestNode, rng: &mut Rng) -> TestResult {
     let prefix = pick(rng, &PREFIXES);
     let order = pick(rng, &[None, Some(FIELDS[0]), Some(FIELDS[1])]);
@@ -261,6 +282,10 @@ async fn compare_query_with_scan(node: &TestNode, rng: &mut Rng) -> TestResult {
         if let Some(map) = map.filter(|map| conditions.matches(map)) {
             records.push((order.map_or(Value::Null, |field| map.value_at(field)), key));
         }
+    }
+    if order.is_none() {
+        let expected: Vec<_> = records.iter().map(|(_, key)| *key).collect();
+        assert_eq!(download(node, prefix, &filter).await?, expected, "{filter}");
     }
     records.sort_by(|one, other| compare(&one.0, &other.0));
     let mut parameters = vec![("prefix", prefix), ("where", filter.as_str())];
@@ -329,6 +354,52 @@ async fn a_query_finds_the_value_that_an_expiry_reveals() -> TestResult {
             assert_eq!(list(ann, &[("prefix", "u"), parameter]).await?, ["u1"]);
         }
         cluster.advance_clock(Duration::from_millis(HOUR_MS));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_first_download_reads_only_the_maps_that_an_index_leaves() -> TestResult {
+    let cluster = TestCluster::with_nodes(Kind::Api, &["ann"]).await;
+    let node = &cluster.nodes[0];
+    define(node.store(), "u/", &FIELDS).await;
+    finish_builds(node.store()).await;
+    for (key, rank) in [("u/a/1", 1), ("u/a/2", 2), ("u/b/1", 1), ("v/2", 2)] {
+        let write = node
+            .store()
+            .write(WriteMode::Queued, map_id(key), move |edit| {
+                let map = MapEdit::new(edit.entity, edit.dot, edit.time, 0);
+                Ok::<_, Infallible>((map.put(&patch(json!({"rank": rank})), None), ()))
+            });
+        write.await.expect("the store writes");
+    }
+    let snapshot = node.store().snapshot();
+    let start = ChangesCursor {
+        partition: PartitionId::new(0),
+        after: None,
+        has_same_base: true,
+    };
+    for (readable, filter, expected) in [
+        ("", r#"{"rank": 1}"#, "u/a/1 u/b/1 v/2"),
+        ("u/a/", r#"{"rank": {"gt": 1}}"#, "u/a/2"),
+        // This range of the index has keys of others, so it is not read.
+        ("u/a", r#"{"rank": {"gt": 1}}"#, "u/a/1 u/a/2"),
+        ("u/", r#"{"other": 1}"#, "u/a/1 u/a/2 u/b/1"),
+    ] {
+        let ranges = KeyRanges::with_prefix(Some(Collection::Maps), readable);
+        let filters = [("u/".to_owned(), FieldFilter::parse(filter)?)];
+        let selection = Selection::filtered(&snapshot, &ranges, &filters, ONE_PAGE)?;
+        let page = read_changes(
+            &*snapshot,
+            snapshot.state(),
+            None,
+            start,
+            ONE_PAGE,
+            &selection,
+        )?;
+        let mut keys: Vec<_> = page.entities.iter().map(|(id, _)| id.key()).collect();
+        keys.sort_unstable();
+        assert_eq!(keys.join(" "), expected, "{filter} under {readable}");
     }
     Ok(())
 }

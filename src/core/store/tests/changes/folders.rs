@@ -60,7 +60,7 @@ async fn the_changes_of_a_folder_are_complete_while_they_move_to_data_redb() -> 
             None,
             ChangesCursor::START,
             budget,
-            &ranges,
+            &(&ranges).into(),
         )?;
         assert_eq!(page.entities.len(), count);
     }

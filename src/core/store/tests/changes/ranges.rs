@@ -56,7 +56,7 @@ fn read_all(
     let mut ids = Vec::new();
     let mut next = Some(ChangesCursor::START);
     while let Some(cursor) = next {
-        let page = read_changes(&rows, &node.state, since, cursor, budget, ranges);
+        let page = read_changes(&rows, &node.state, since, cursor, budget, &ranges.into());
         let page = page.expect("rows in memory can be read");
         ids.extend(page.entities.into_iter().map(|(id, _)| id));
         next = page.next;
@@ -91,6 +91,11 @@ fn a_reading_costs_what_the_client_has_or_what_has_changed() {
     let before = node.state.cut();
     node.write(0, &many[7], false);
     check(&node, Some(&before), &bob, &many[7..8], 5);
+    for id in &many[1..] {
+        node.write(0, id, true);
+    }
+    // A first reading passes over the deleted ones in one scan.
+    check(&node, None, &bob, &many[..1], many.len() + 15);
 }
 
 proptest! {
@@ -130,7 +135,8 @@ proptest! {
         let base = since.clone().unwrap_or_default();
         let state = node.state.partition(partition);
         let base = base.vector(partition);
-        let log = SelectedLog { rows: &node.rows, partition, state, base, ranges };
+        let selection = &ranges.into();
+        let log = SelectedLog { rows: &node.rows, partition, state, base, selection, skips_hidden: false };
         let first_writes = |after| {
             let mut writes = log.scan_log(after, usize::MAX).expect("a readable log").writes;
             let mut seen = BTreeSet::new();

@@ -47,11 +47,15 @@ impl Matches {
 
     /// Returns true if a match at `position` belongs to the page, and is not in it yet.
     pub(super) fn lacks(&self, position: &SortKey) -> bool {
+        // A walk finds its matches in order, so most need no search.
+        let is_new = self
+            .last_match()
+            .is_none_or(|last| self.precedes(last, position));
         self.after
             .as_ref()
             .is_none_or(|after| self.precedes(after, position))
             && !self.ends_before(position)
-            && !self.items.contains_key(position)
+            && (is_new || !self.items.contains_key(position))
     }
 
     /// Adds a match. If the page is then too long, it ends earlier.

@@ -1,6 +1,6 @@
 //! A query, and the order of its result.
 
-use std::fmt::Debug;
+use std::{cmp::Ordering, fmt::Debug};
 
 use grapevine_model::map::{FieldFilter, Map, index_term, term_tail};
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ pub struct MapQuery {
 }
 
 /// A position in the order of a query. Without an order by a field, the term is empty.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SortKey {
     pub(super) term: Vec<u8>,
     /// The rest of a string that is too long for its term.
@@ -41,6 +41,29 @@ impl SortKey {
 
     pub(super) const fn size(&self) -> usize {
         self.term.len() + self.tail.len() + self.key.len()
+    }
+}
+
+impl Ord for SortKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Terms and tails are mostly empty. `memcmp` is very slow for their dangling pointers on
+        // some processors.
+        let compare = |one: &[u8], other: &[u8]| {
+            if one.is_empty() || other.is_empty() {
+                one.len().cmp(&other.len())
+            } else {
+                one.cmp(other)
+            }
+        };
+        compare(&self.term, &other.term)
+            .then_with(|| compare(&self.tail, &other.tail))
+            .then_with(|| self.key.cmp(&other.key))
+    }
+}
+
+impl PartialOrd for SortKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

@@ -15,7 +15,7 @@ use grapevine_model::{
     Collection, EntityId, Limit, PartitionSet,
     map::{Map, is_shared_term},
 };
-use grapevine_store::{IndexReader, Listing, Snapshot, break_if, break_on_error};
+use grapevine_store::{IndexReader, Listed, Listing, Snapshot, break_if, break_on_error};
 
 use crate::{MapQuery, Matches, QueryStats, ServiceError, SortKey};
 
@@ -128,13 +128,13 @@ impl Search<'_> {
         let after = after.map(|after| after.key.as_str());
         if let Some((_, index, term)) = self.equality(prefix) {
             let last_row = after.map(|key| [&term[..], key.as_bytes()].concat());
-            let rows = self.rows_after(rows_of(&term, prefix), last_row);
+            let rows = self.rows_after(index.rows_of(&term), last_row);
             return self.walk_index(&index, prefix, &rows, false, budget);
         }
         let max_cost = self.cost + budget;
         let mut progress = None;
         let mut result = Ok(());
-        let listing = Listing::new(Collection::Maps, prefix, after);
+        let listing = Listing::new(Collection::Maps, prefix, after).only(Listed::Visible);
         let snapshot = self.snapshot;
         snapshot.list_in(
             self.partitions,
@@ -259,35 +259,21 @@ impl Search<'_> {
         let Some(index) = self.index(prefix, field) else {
             return Ok(None);
         };
-        let ranges = match (filter.index_terms(field), filter.index_range(field)) {
-            (Some(terms), _) => terms.iter().map(|term| rows_of(term, prefix)).collect(),
-            (None, Some(rows)) if self.may_read(&index) => vec![rows],
-            (None, _) => return Ok(None),
-        };
         let mut keys = Vec::new();
         let mut bytes = 0;
-        let mut is_too_many = false;
-        for rows in ranges.iter().filter(|rows| !rows.is_empty()) {
-            index.scan(
-                self.snapshot,
-                &rows.start,
-                &rows.end,
-                false,
-                &mut |_, key| {
-                    self.stats.index_rows.inc();
-                    bytes += key.len().max(64);
-                    keys.extend(key.starts_with(prefix).then(|| key.to_owned()));
-                    // An order by a field must read the map of each key.
-                    is_too_many = bytes > budget * KEY_BYTES_PER_READ
-                        || (self.query.order.is_some() && keys.len() > budget);
-                    break_if(is_too_many)
-                },
-            )?;
-            if is_too_many {
-                return Ok(None);
-            }
-        }
-        Ok(Some(keys))
+        let visit = &mut |key: &str| {
+            self.stats.index_rows.inc();
+            bytes += key.len().max(64);
+            keys.extend(key.starts_with(prefix).then(|| key.to_owned()));
+            // An order by a field must read the map of each key.
+            break_if(
+                bytes > budget * KEY_BYTES_PER_READ
+                    || (self.query.order.is_some() && keys.len() > budget),
+            )
+        };
+        let may_read_all = self.may_read(&index);
+        let is_complete = index.candidates(self.snapshot, filter, field, may_read_all, visit)?;
+        Ok(is_complete.then_some(keys))
     }
 
     fn read(&mut self, key: &str) -> Result<(), ServiceError> {
@@ -364,11 +350,6 @@ impl Search<'_> {
         row.push(0);
         rows.start.max(row)..rows.end
     }
-}
-
-/// Returns the rows of an index that have `term`, and a key that begins with `prefix`.
-fn rows_of(term: &[u8], prefix: &str) -> Range<Vec<u8>> {
-    [term, prefix.as_bytes()].concat()..[term, prefix.as_bytes(), &[u8::MAX]].concat()
 }
 
 fn building(field: &str) -> ServiceError {
