@@ -73,23 +73,26 @@ pub fn first_members(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Vec<EntityId>, StoreError> {
-    let partly_expired = state.filter(|state| state.size() < state.stored());
     let mut members = Vec::new();
     let mut result = Ok(());
     if limit == 0 {
         return Ok(members);
     }
     list_members(rows, set, after, &mut |id, row| {
-        if row.is_hidden() {
-            return ControlFlow::Continue(());
-        }
-        match partly_expired.map_or(Ok(true), |state| {
-            row.read().map(|member| state.contains(&member))
-        }) {
+        match is_member(state, row) {
             Ok(is_live) => members.extend(is_live.then_some(id)),
             Err(error) => result = Err(error),
         }
         break_if(members.len() >= limit || result.is_err())
     })?;
     result.map(|()| members)
+}
+
+/// Returns false for the row of a removed member. With `state`, also for that of an expired one.
+pub(super) fn is_member(state: Option<&SetState>, row: EntityRow<'_>) -> Result<bool, StoreError> {
+    if row.is_hidden() {
+        return Ok(false);
+    }
+    let partly_expired = state.filter(|state| state.size() < state.stored());
+    partly_expired.map_or(Ok(true), |state| Ok(state.contains(&row.read()?)))
 }

@@ -9,10 +9,10 @@ use grapevine_model::{
     EntityId,
     set::{SetKey, SetState},
 };
-use grapevine_store::{Rows, StoreError, break_if};
-use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use grapevine_store::{Rows, StoreError, break_if, break_on_error};
+use rand::seq::{IndexedRandom as _, SliceRandom as _, index};
 
-use super::members::list_members;
+use super::members::{is_member, list_members};
 use crate::first_members;
 
 /// The maximum number of rows of a set from which the choice is uniform, removed members included.
@@ -32,8 +32,14 @@ pub fn sample_members(
 ) -> Result<Vec<EntityId>, StoreError> {
     let size = usize::try_from(state.size()).unwrap_or(usize::MAX);
     let read = |after: Option<&str>, limit| first_members(rows, (set, Some(state)), after, limit);
-    if count >= size / 2 || (size <= MAX_UNIFORM_ROWS && has_few_rows(rows, set)?) {
+    if count >= size / 2 {
         return Ok(sample_items(read(None, size)?, count));
+    }
+    if size <= MAX_UNIFORM_ROWS {
+        let ranks = index::sample(&mut rand::rng(), size, count).into_iter();
+        if let Some(members) = members_at(rows, (set, state), ranks.collect())? {
+            return Ok(sample_items(members, count));
+        }
     }
     let mut chosen = BTreeSet::new();
     for starts_left in (1..=count.min(MAX_STARTS)).rev() {
@@ -55,13 +61,27 @@ pub fn sample_items<T>(mut items: Vec<T>, count: usize) -> Vec<T> {
     items
 }
 
-fn has_few_rows(rows: &impl Rows, set: &SetKey) -> Result<bool, StoreError> {
-    let mut count = 0;
-    list_members(rows, set, None, &mut |_, _| {
-        count += 1;
-        break_if(count > MAX_UNIFORM_ROWS)
+/// Returns the members with these `ranks` in the order of the keys; `None` if too many removed ones
+/// come before them.
+fn members_at(
+    rows: &impl Rows,
+    (set, state): (&SetKey, &SetState),
+    mut ranks: BTreeSet<usize>,
+) -> Result<Option<Vec<EntityId>>, StoreError> {
+    let mut members = Vec::new();
+    let mut rank = 0;
+    let mut scanned = 0;
+    let mut result = Ok(());
+    list_members(rows, set, None, &mut |id, row| {
+        scanned += 1;
+        let flow = is_member(Some(state), row).map(|is_member| {
+            members.extend((is_member && ranks.remove(&rank)).then_some(id));
+            rank += usize::from(is_member);
+            break_if(ranks.is_empty() || scanned > MAX_UNIFORM_ROWS)
+        });
+        break_on_error(flow, &mut result)
     })?;
-    Ok(count <= MAX_UNIFORM_ROWS)
+    result.map(|()| (scanned <= MAX_UNIFORM_ROWS).then_some(members))
 }
 
 /// Returns a key near a random row. It chooses one character after the other, among those that the
