@@ -160,7 +160,11 @@ impl OfflineEdits {
                 let time = edit.adjusted_time(ahead_ms, now_ms);
                 let first_sent = edit.first_sent_time(ahead_ms, now_ms);
                 let source = EditSource::Client(json);
-                let own = Arc::clone(own.entry(id.clone()).or_default());
+                // A count replaces nothing, and a till can send many for one counter.
+                let own = match id.collection() {
+                    Collection::Counters => Arc::default(),
+                    _ => Arc::clone(own.entry(id.clone()).or_default()),
+                };
                 targets.push(EditTarget {
                     index,
                     id,
@@ -271,7 +275,10 @@ fn read_edits(
         {
             return Err("the token does not allow this edit".to_owned());
         }
-        if !ids.insert(parts[0].0.id) {
+        // Each counter remembers its own ids, and `grapevine load` has one id for all counters.
+        let (edit, _) = &parts[0];
+        let is_count = edit.target.collection() == Collection::Counters;
+        if !ids.insert((edit.id, is_count.then(|| edit.target.clone()))) {
             return Err("another edit of this request has the same id".to_owned());
         }
         Ok(parts)
