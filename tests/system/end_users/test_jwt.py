@@ -1,12 +1,9 @@
 """A node accepts the JWTs of its issuer, and no others."""
 
 import contextlib
-import functools
 import http.server
 import select
 import socket
-import ssl
-import subprocess
 import threading
 import time
 import uuid
@@ -15,6 +12,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
+from support.https import serve_https
 from support.nodes import ENVIRONMENT, Connection, Node, eventually, host_and_port
 
 
@@ -134,20 +132,6 @@ def test_a_ticket_opens_only_streams_until_its_key_is_removed(node, issuer):
         issuer.jwks.write_text('{"keys": []}')
         stream.read()
     assert status(node, None, f"/v1/watch?ticket={ticket}") == 401
-
-
-@contextlib.contextmanager
-def serve_https(program, directory):
-    """Serves the files of a directory with a new certificate, and yields the URL."""
-    subprocess.run([program, "cert", "new"], cwd=directory, check=True, env=ENVIRONMENT)
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(directory / "cert.pem", directory / "key.pem")
-    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=directory)
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
-        server.socket = tls.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"https://localhost:{server.server_port}"
-        server.shutdown()
 
 
 def test_keys_from_a_url_work_after_a_start_without_network(program, start_node, settings, issuer):

@@ -2,6 +2,7 @@
 
 import re
 import socket
+import ssl
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -9,6 +10,7 @@ import httpx
 import pytest
 
 from grapevine import BatchError, Client, GrapevineError, LeaseLost, edit_group
+from support.https import serve_https
 from support.tools import ROOT
 
 pytestmark = pytest.mark.timeout(120, func_only=True)
@@ -28,6 +30,22 @@ def test_a_token_goes_to_another_machine_only_over_tls_or_by_an_option():
         Client(node, token="secret", allow_plaintext=True).close()
         Client(node).close()
     Client("https://hub.example", "127.0.0.1:7801", "[::1]:7801", token="secret").close()
+
+
+def test_only_https_loads_certificates_and_a_failover_verifies_them(program, tmp_path, monkeypatch):
+    monkeypatch.setattr("grapevine._sync.transport._ROUND_PAUSES_S", [0])
+    with serve_https(program, tmp_path) as url, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        nodes = [f"127.0.0.1:{closed.getsockname()[1]}", url]
+        with pytest.raises(GrapevineError, match="CERTIFICATE_VERIFY_FAILED"):
+            Client(*nodes).request("GET", "/")
+        assert Client(*nodes, ca=tmp_path / "cert.pem").request("GET", "/").is_success
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))
+        assert Client(*nodes).request("GET", "/").is_success
+
+        monkeypatch.delattr(ssl, "create_default_context")
+        with pytest.raises(httpx.ConnectError, match="CERTIFICATE_VERIFY_FAILED"):
+            Client(nodes[0])._transport.http.get(url)
 
 
 def test_no_error_shows_the_password_in_an_address():
@@ -92,10 +110,29 @@ def test_a_set_is_replaced_and_a_topic_is_deleted(client):
     assert not list(client.topics.messages("draft"))
 
 
-def test_a_list_has_all_pages(client):
-    members = {str(number) for number in range(120)}
+def responses_of(client):
+    responses = []
+    client._transport.http.event_hooks["response"].append(responses.append)
+    return responses
+
+
+def test_a_list_has_a_small_first_page_and_then_large_ones(client):
+    members = [str(number) for number in range(300)]
     client.sets.add("many", *members)
-    assert set(client.sets.members("many")) == members
+    responses = responses_of(client)
+    assert set(client.sets.members("many")) == set(members)
+    assert [len(response.json()["items"]) for response in responses] == [100, 200]
+
+
+def test_a_write_of_a_map_does_not_download_the_map(client):
+    responses = responses_of(client)
+    client.maps.put("minimal", {"a": 1})
+    client.maps.patch("minimal", {"b": 2})
+    client.maps.expire("minimal", "1h")
+    assert [response.content for response in responses] == [b""] * 3
+    write = {"collection": "maps", "op": "patch", "key": "minimal", "patch": {"c": 3}}
+    assert "value" not in client.batch([write], minimal=True)[0]
+    assert client.batch([write])[0]["value"] == {"a": 1, "b": 2, "c": 3}
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
 from .feed import AsyncFeed
 from .files import Files
 from .lease import AsyncLease, hold
-from .transport import Json, Transport
+from .transport import MINIMAL, Json, Transport
 
 
 def _change_params(
@@ -40,6 +40,14 @@ def _is_private(url: str) -> bool:
     except ValueError:
         return parsed.scheme == "https" or parsed.host == "localhost"
     return parsed.scheme == "https" or address.is_loopback or address.is_unspecified
+
+
+def _tls_context(urls: list[str], ca: str | None) -> ssl.SSLContext:
+    """Loads certificates only if a node needs them, because that is slow."""
+    if ca is None and all(url.startswith("http://") for url in urls):
+        # This context verifies each server too, and trusts none.
+        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    return ssl.create_default_context(cafile=ca)
 
 
 class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
@@ -74,7 +82,7 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
             httpx.AsyncClient,
             headers={"Authorization": f"Bearer {token.strip()}"} if token else None,
             timeout=timeout,
-            verify=ssl.create_default_context(cafile=ca),
+            verify=_tls_context(urls, ca),
             # With a limit, slow requests could block the renewal of a lease.
             limits=httpx.Limits(max_connections=None),
             trust_env=False,
@@ -97,10 +105,11 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
     def session(self, token: str | None) -> None:
         self._transport.sessions.current.token = token
 
-    async def batch(self, writes: Iterable[Write]) -> list[Json]:
+    async def batch(self, writes: Iterable[Write], *, minimal: bool = False) -> list[Json]:
         """Sends up to 1,000 writes in one request, and returns their results in the same order.
 
         It is not a transaction: if a write fails, the others happen, and it raises `BatchError`.
+        With `minimal`, the puts and patches of maps return no fields, which is faster.
         """
         writes = list(writes)
         if not writes:
@@ -115,7 +124,13 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
                 if error.kind != "no-replica" or error.may_have_happened:
                     raise
         repeatable = all(map(is_idempotent, writes))
-        response = await self._transport.json("POST", "/v1/batch", json=body, repeatable=repeatable)
+        response = await self._transport.json(
+            "POST",
+            "/v1/batch",
+            json=body,
+            repeatable=repeatable,
+            headers=MINIMAL if minimal else None,
+        )
         return check_batch(response["results"])
 
     async def merge(self, edits: Iterable[Edit]) -> list[Json]:

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from typing import TypedDict, Unpack
 
 from .feed import AsyncFeed
-from .transport import Json, Transport, path
+from .transport import MINIMAL, Json, Transport, path
 
 
 class Lifetime(TypedDict, total=False):
@@ -38,7 +38,8 @@ class ListMixin(Collection):
 class ExpiryMixin(Collection):
     async def expire(self, key: str, ttl: int | str) -> None:
         """Changes only the lifetime. Fails with the kind `not-found` if the item is missing."""
-        await self._transport.send("PATCH", path(self._name, key), params={"ttl": ttl})
+        url = path(self._name, key)
+        await self._transport.send("PATCH", url, params={"ttl": ttl}, headers=MINIMAL)
 
 
 class ConflictsMixin(Collection):
@@ -181,11 +182,13 @@ class Maps(ListMixin, ExpiryMixin, ConflictsMixin):
         return response.json() if response else None
 
     async def put(self, key: str, fields: Json, **lifetime: Unpack[Lifetime]) -> None:
-        await self._transport.send("PUT", path("maps", key), json=fields, params=lifetime)
+        url = path("maps", key)
+        await self._transport.send("PUT", url, json=fields, params=lifetime, headers=MINIMAL)
 
     async def patch(self, key: str, fields: Json, **lifetime: Unpack[Lifetime]) -> None:
         """Changes some fields. `None` deletes a field."""
-        await self._transport.send("PATCH", path("maps", key), json=fields, params=lifetime)
+        url = path("maps", key)
+        await self._transport.send("PATCH", url, json=fields, params=lifetime, headers=MINIMAL)
 
     async def delete(self, key: str) -> None:
         await self._transport.send("DELETE", path("maps", key))

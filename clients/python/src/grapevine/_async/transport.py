@@ -14,11 +14,16 @@ from .runtime import Sessions, Workers, shield, sleep
 
 Json = dict[str, Any]
 
+# With these headers, a write does not return its whole map.
+MINIMAL = {"Prefer": "return=minimal"}
+
 _CLOSE_TIMEOUT_S = 5
 # The pause before each round over all nodes.
 _ROUND_PAUSES_S = (0, 0.2, 1)
 # The limit for all pauses of a request while a node responds with 429.
 _MAX_THROTTLE_S = 60
+# The maximum that a node allows. It also ends a page of large items at 8 MiB.
+_MAX_PAGE_ITEMS = 1000
 # The lease and the write concern of a client do not apply to these paths.
 _SYSTEM_PATHS = ("/v1/admin", "/v1/bundle", "/v1/cluster", "/v1/leases", "/v1/tickets", "/v1/token")
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -141,10 +146,11 @@ class Transport:
             return None
 
     async def items(self, url: str, **params: str | None) -> AsyncIterator[Any]:
+        """The first page has the node's small default size, for a caller who stops early."""
         while True:
             page = await self.json("GET", url, params=params)
             for item in page["items"]:
                 yield item
             if page["next"] is None:
                 return
-            params["cursor"] = page["next"]
+            params |= {"cursor": page["next"], "limit": str(_MAX_PAGE_ITEMS)}

@@ -19,7 +19,7 @@ from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
 from .feed import Feed
 from .files import Files
 from .lease import Lease, hold
-from .transport import Json, Transport
+from .transport import MINIMAL, Json, Transport
 
 
 def _change_params(
@@ -41,6 +41,14 @@ def _is_private(url: str) -> bool:
     except ValueError:
         return parsed.scheme == "https" or parsed.host == "localhost"
     return parsed.scheme == "https" or address.is_loopback or address.is_unspecified
+
+
+def _tls_context(urls: list[str], ca: str | None) -> ssl.SSLContext:
+    """Loads certificates only if a node needs them, because that is slow."""
+    if ca is None and all(url.startswith("http://") for url in urls):
+        # This context verifies each server too, and trusts none.
+        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    return ssl.create_default_context(cafile=ca)
 
 
 class Client(AbstractContextManager["Client"]):
@@ -75,7 +83,7 @@ class Client(AbstractContextManager["Client"]):
             httpx.Client,
             headers={"Authorization": f"Bearer {token.strip()}"} if token else None,
             timeout=timeout,
-            verify=ssl.create_default_context(cafile=ca),
+            verify=_tls_context(urls, ca),
             # With a limit, slow requests could block the renewal of a lease.
             limits=httpx.Limits(max_connections=None),
             trust_env=False,
@@ -98,10 +106,11 @@ class Client(AbstractContextManager["Client"]):
     def session(self, token: str | None) -> None:
         self._transport.sessions.current.token = token
 
-    def batch(self, writes: Iterable[Write]) -> list[Json]:
+    def batch(self, writes: Iterable[Write], *, minimal: bool = False) -> list[Json]:
         """Sends up to 1,000 writes in one request, and returns their results in the same order.
 
         It is not a transaction: if a write fails, the others happen, and it raises `BatchError`.
+        With `minimal`, the puts and patches of maps return no fields, which is faster.
         """
         writes = list(writes)
         if not writes:
@@ -116,7 +125,13 @@ class Client(AbstractContextManager["Client"]):
                 if error.kind != "no-replica" or error.may_have_happened:
                     raise
         repeatable = all(map(is_idempotent, writes))
-        response = self._transport.json("POST", "/v1/batch", json=body, repeatable=repeatable)
+        response = self._transport.json(
+            "POST",
+            "/v1/batch",
+            json=body,
+            repeatable=repeatable,
+            headers=MINIMAL if minimal else None,
+        )
         return check_batch(response["results"])
 
     def merge(self, edits: Iterable[Edit]) -> list[Json]:

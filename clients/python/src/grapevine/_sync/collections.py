@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TypedDict, Unpack
 
 from .feed import Feed
-from .transport import Json, Transport, path
+from .transport import MINIMAL, Json, Transport, path
 
 
 class Lifetime(TypedDict, total=False):
@@ -39,7 +39,8 @@ class ListMixin(Collection):
 class ExpiryMixin(Collection):
     def expire(self, key: str, ttl: int | str) -> None:
         """Changes only the lifetime. Fails with the kind `not-found` if the item is missing."""
-        self._transport.send("PATCH", path(self._name, key), params={"ttl": ttl})
+        url = path(self._name, key)
+        self._transport.send("PATCH", url, params={"ttl": ttl}, headers=MINIMAL)
 
 
 class ConflictsMixin(Collection):
@@ -178,11 +179,13 @@ class Maps(ListMixin, ExpiryMixin, ConflictsMixin):
         return response.json() if response else None
 
     def put(self, key: str, fields: Json, **lifetime: Unpack[Lifetime]) -> None:
-        self._transport.send("PUT", path("maps", key), json=fields, params=lifetime)
+        url = path("maps", key)
+        self._transport.send("PUT", url, json=fields, params=lifetime, headers=MINIMAL)
 
     def patch(self, key: str, fields: Json, **lifetime: Unpack[Lifetime]) -> None:
         """Changes some fields. `None` deletes a field."""
-        self._transport.send("PATCH", path("maps", key), json=fields, params=lifetime)
+        url = path("maps", key)
+        self._transport.send("PATCH", url, json=fields, params=lifetime, headers=MINIMAL)
 
     def delete(self, key: str) -> None:
         self._transport.send("DELETE", path("maps", key))

@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from .._error import GrapevineError
 from .collections import KeyValues
-from .transport import Json, Transport, path
+from .transport import MINIMAL, Json, Transport, path
 
 _PART_BYTES = 256 * 1024
 
@@ -46,7 +46,7 @@ class Files:
                 digest.update(part)
             info["sha256"] = digest.hexdigest()
             # The record may have been deleted during the upload.
-            headers = {"If-Match": "*"}
+            headers = {"If-Match": "*", **MINIMAL}
             self._transport.send("PATCH", url, json={field: {id: info}}, headers=headers)
         except GrapevineError as error:
             if error.kind == "quota-exceeded" and not error.may_have_happened:
