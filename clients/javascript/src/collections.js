@@ -10,6 +10,11 @@ import { idempotent, ifFound, LONE_SURROGATE, path, setBounded } from "./util.js
 /** @import { SharedStream } from "./shared_stream.js" */
 
 /** @typedef {{ key: string, field: string, value: number | bigint }} FieldNumber */
+/**
+ * @template {boolean} M
+ * @typedef {Lifetime & { minimal?: M }} MapWriteOptions With `minimal`, a write returns nothing.
+ *   That is faster for a large map.
+ */
 
 /** Counters that every node can change at any time. */
 export class Counters {
@@ -207,30 +212,40 @@ export class Maps {
     return ifFound(this.#client.request("GET", path("maps", key)));
   }
   /**
-   * Replaces all fields.
+   * Replaces all fields, and returns them.
+   * @template {boolean} [M=false]
    * @param {string} key
    * @param {object} fields
-   * @param {Lifetime} [lifetime]
-   * @returns {Promise<Fields>}
+   * @param {MapWriteOptions<M>} [options]
    */
-  put(key, fields, lifetime) {
-    return this.#client.request("PUT", path("maps", key), {
-      json: fields,
-      query: lifetimeQuery(lifetime),
-    });
+  put(key, fields, options) {
+    return this.#write("PUT", key, fields, options);
   }
   /**
    * Changes some fields; `null` deletes one. Returns all fields.
+   * @template {boolean} [M=false]
    * @param {string} key
    * @param {object} patch
-   * @param {Lifetime} [lifetime]
-   * @returns {Promise<Fields>}
+   * @param {MapWriteOptions<M>} [options]
    */
-  patch(key, patch, lifetime) {
-    return this.#client.request("PATCH", path("maps", key), {
-      json: patch,
-      query: lifetimeQuery(lifetime),
-    });
+  patch(key, patch, options) {
+    return this.#write("PATCH", key, patch, options);
+  }
+  /**
+   * @template {boolean} M
+   * @param {string} method
+   * @param {string} key
+   * @param {object} json
+   * @param {MapWriteOptions<M>} [options]
+   * @returns {Promise<M extends true ? undefined : Fields>}
+   */
+  #write(method, key, json, { minimal, ...lifetime } = {}) {
+    const headers = minimal ? { Prefer: "return=minimal" } : undefined;
+    const call = { json, headers, query: lifetimeQuery(lifetime) };
+    // The empty body of a new map comes as a `Response`.
+    return this.#client
+      .request(method, path("maps", key), call)
+      .then((fields) => /** @type {never} */ (minimal ? undefined : fields));
   }
   /**
    * Adds to a field that is a whole number. `by` may be negative. The client sends this once.

@@ -106,9 +106,9 @@ test("counts beyond 2^53 are exact, and a text that looks like one stays a text"
 test("maps and sets are read and changed", async () => {
   const { maps, sets } = client({ nodes: cluster.nodes[0].url });
   assert.equal(await maps.get("ada"), undefined);
-  await maps.put("ada", { theme: "dark", visits: 7, draft: "…" });
+  assert.equal(await maps.put("ada", { theme: "dark", visits: 7, draft: "…" }, { minimal: true }), undefined);
   assert.deepEqual(await maps.patch("ada", { draft: null }), { theme: "dark", visits: 7 });
-  await maps.patch("ada", { lang: "vi" });
+  assert.equal(await maps.patch("ada", { lang: "vi" }, { minimal: true }), undefined);
   assert.equal((await maps.add("ada", "visits", 2)).value, 9);
   assert.deepEqual(await maps.get("ada"), { lang: "vi", theme: "dark", visits: 9 });
   await maps.delete("ada");
