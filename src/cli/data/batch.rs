@@ -40,7 +40,13 @@ impl Batch {
         let mut done = 0_u64;
         let mut failed = 0_u64;
         for chunk in writes.chunks(MAX_BATCH) {
-            let results = client.batch(chunk).await.with_context(|| {
+            // Only the output in JSON shows the values.
+            let results = if output.is_json() {
+                client.batch(chunk).await
+            } else {
+                client.batch_minimal(chunk).await
+            };
+            let results = results.with_context(|| {
                 let first = done + failed;
                 format!("the batch that begins with write {first} failed; no later one was sent")
             })?;

@@ -127,18 +127,23 @@ impl Delete {
             }
             return Ok(());
         };
-        let count = maps.count(&prefix, &MapQuery::default()).await?;
-        if count == 0 {
-            eprintln!("grapevine: no map has a key that starts with {prefix:?}");
-            return Ok(());
-        }
-        let consequence = format!(
-            "this deletes {} under {prefix:?}. Only `grapevine recover` brings records back, and \
-             it needs a backup",
+        // Only a person who is asked needs the number.
+        let which = if self.confirmation.yes {
+            "all maps".to_owned()
+        } else {
+            let count = maps.count(&prefix, &MapQuery::default()).await?;
+            if count == 0 {
+                eprintln!("grapevine: no map has a key that starts with {prefix:?}");
+                return Ok(());
+            }
             counted(count, "map", "maps")
+        };
+        let consequence = format!(
+            "this deletes {which} under {prefix:?}. Only `grapevine recover` brings records back, \
+             and it needs a backup"
         );
         self.confirmation.require(&consequence).await?;
-        delete_all(client, output, "maps", maps.list(&prefix), |map| map.key).await
+        delete_all(client, output, "maps", maps.keys(&prefix), |key| key).await
     }
 }
 

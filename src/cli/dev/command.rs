@@ -112,7 +112,7 @@ async fn start(cluster: &mut DevCluster, playground: &str) -> anyhow::Result<Str
     let first = cluster.connected().next().context("no node runs")?;
     if stored.is_none() && !cluster.options.empty {
         let writes: Vec<Value> = serde_json::from_str(SAMPLE_DATA)?;
-        first.handle().batch(&writes).await?;
+        first.handle().batch_minimal(&writes).await?;
     }
     cluster.wait_until_joined().await;
     #[cfg(feature = "lease")]

@@ -126,7 +126,9 @@ impl<'a> Row<'a> {
     /// stray quotes join rows in this way, but the result is also valid CSV.
     #[must_use]
     pub fn may_be_joined(&self, columns: usize) -> bool {
-        let Some((first, _)) = self.text.split_once(LINE_BREAKS) else {
+        let lines = self.text.split_once(LINE_BREAKS);
+        // Most rows have nothing after their first line, and need not be parsed again.
+        let Some((first, _)) = lines.filter(|(_, rest)| rest.contains(self.delimiter)) else {
             return false;
         };
         let is_full = |line| columns > 1 && Row::parse(line, self.delimiter).cells.len() == columns;

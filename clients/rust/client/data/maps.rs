@@ -1,6 +1,6 @@
 //! The operations on maps.
 
-use grapevine_api::{Conflict, MapPage, Ttl};
+use grapevine_api::{Conflict, MapPage, Page, Ttl};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -84,9 +84,25 @@ impl Maps<'_> {
         ttl_s: Option<u64>,
         condition: &Condition,
     ) -> Result<Tagged<Fields>> {
-        let call = self.0.apply_lifetime(Call::put(path(key, "")), ttl_s);
-        let call = call.json(fields)?.with_condition(condition)?;
+        let call = self.write_call(Call::put(path(key, "")), fields, ttl_s, condition)?;
         self.0.send(call).await?.tagged()
+    }
+
+    /// Like [`Self::put`], but the node does not send the map back.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// Those of [`Self::put`].
+    pub async fn put_minimal(
+        &self,
+        key: &str,
+        fields: &Fields,
+        ttl_s: Option<u64>,
+        condition: &Condition,
+    ) -> Result<()> {
+        let call = self.write_call(Call::put(path(key, "")), fields, ttl_s, condition)?;
+        self.0.send(call.minimal()).await.map(drop)
     }
 
     /// Changes some fields of a map, or creates it. A field with the value null is deleted.
@@ -105,9 +121,38 @@ impl Maps<'_> {
         patch: &Fields,
         condition: &Condition,
     ) -> Result<Tagged<Fields>> {
-        let call = Call::patch(path(key, "")).json(patch)?;
-        let call = self.0.apply_lifetime(call, None);
-        self.0.send(call.with_condition(condition)?).await?.tagged()
+        let call = self.write_call(Call::patch(path(key, "")), patch, None, condition)?;
+        self.0.send(call).await?.tagged()
+    }
+
+    /// Like [`Self::patch`], but the node does not send the map back. So a small change of a large
+    /// map is fast.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// Those of [`Self::patch`].
+    pub async fn patch_minimal(
+        &self,
+        key: &str,
+        patch: &Fields,
+        condition: &Condition,
+    ) -> Result<()> {
+        let call = self.write_call(Call::patch(path(key, "")), patch, None, condition)?;
+        self.0.send(call.minimal()).await.map(drop)
+    }
+
+    fn write_call(
+        self,
+        call: Call,
+        body: &Fields,
+        ttl_s: Option<u64>,
+        condition: &Condition,
+    ) -> Result<Call> {
+        self.0
+            .apply_lifetime(call, ttl_s)
+            .json(body)?
+            .with_condition(condition)
     }
 
     /// Adds `by`, which may be negative, to the number in a field. A missing field stands at 0. The
@@ -174,6 +219,17 @@ impl Maps<'_> {
     #[must_use]
     pub fn list(&self, prefix: &str) -> List<MapEntry> {
         self.find(prefix, &MapQuery::default())
+    }
+
+    /// Like [`Self::list`], but lists only the keys.
+    #[must_use]
+    pub fn keys(&self, prefix: &str) -> List<String> {
+        let call = MapQuery::default().call(prefix).parameter("keys", true);
+        List::new(self.0, call).with_reader(|response| {
+            let MapPage { keys, next, .. } = response.json()?;
+            let items = keys.unwrap_or_default();
+            Ok(Page { items, next })
+        })
     }
 
     /// Lists the maps under `prefix` that `query` selects.

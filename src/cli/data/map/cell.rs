@@ -1,6 +1,7 @@
 //! How a value becomes a cell of a table, and how a cell becomes a value.
 
 use std::{
+    borrow::Cow,
     fmt,
     io::{self, Write},
 };
@@ -17,18 +18,18 @@ use super::{
 };
 
 /// Returns the text of a value in a table.
-pub(super) fn cell_text(value: &Value) -> String {
+pub(super) fn cell_text(value: &Value) -> Cow<'_, str> {
     match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        value => value.to_string(),
+        Value::Null => "".into(),
+        Value::String(text) => text.into(),
+        value => value.to_string().into(),
     }
 }
 
 /// Like [`cell_text`], but a number may get a decimal comma.
-pub(super) fn localized_text(value: &Value, has_comma: bool) -> String {
+pub(super) fn localized_text(value: &Value, has_comma: bool) -> Cow<'_, str> {
     match value {
-        Value::Number(number) if has_comma => number.to_string().replace('.', ","),
+        Value::Number(number) if has_comma => number.to_string().replace('.', ",").into(),
         _ => cell_text(value),
     }
 }
@@ -40,13 +41,13 @@ pub(super) fn write_row(
     texts: impl Iterator<Item = impl AsRef<str>>,
 ) -> io::Result<()> {
     // A reader may expect another delimiter than ours.
-    let needs_quotes = |c| DELIMITERS.contains(&c) || "\"\r\n".contains(c);
+    let needs_quotes = |c| DELIMITERS.contains(&c) || matches!(c, '"' | '\r' | '\n');
     for (index, text) in texts.enumerate() {
         if index > 0 {
-            write!(out, "{delimiter}")?;
+            out.write_all(delimiter.encode_utf8(&mut [0; 4]).as_bytes())?;
         }
         let cell = guarded(text.as_ref());
-        if cell.contains(needs_quotes) || cell.trim() != cell {
+        if cell.contains(needs_quotes) || cell.trim().len() < cell.len() {
             write!(out, "\"{}\"", cell.replace('"', "\"\""))?;
         } else {
             out.write_all(cell.as_bytes())?;

@@ -1,16 +1,17 @@
 //! `grapevine map export`: writes the maps under a prefix to a file.
 
 use std::{
+    borrow::Cow,
     io::{self, BufWriter, Write},
     path::PathBuf,
 };
 
 use anyhow::ensure;
 use clap::Args;
-use grapevine_client::{Client, Fields, MapQuery};
+use grapevine_client::{Client, ClientError, Fields, MapQuery};
 use grapevine_table::parse_delimiter;
 use indicatif::ProgressBar;
-use serde_json::Value;
+use tokio::{sync::mpsc, task::JoinSet};
 
 use super::{
     cell::{localized_text, write_row},
@@ -132,7 +133,8 @@ impl Export {
                 write!(out, "[")?;
                 let mut separator = "";
                 self.for_each(client, bar, &mut |record| {
-                    write!(out, "{separator}\n{}", Value::Object(record))?;
+                    writeln!(out, "{separator}")?;
+                    out.write_all(&serde_json::to_vec(&record)?)?;
                     separator = ",";
                     Ok(())
                 })
@@ -140,7 +142,10 @@ impl Export {
                 writeln!(out, "\n]")?;
             }
             Some(Format::Jsonl) | None => {
-                let mut write_line = |record| writeln!(out, "{}", Value::Object(record));
+                let mut write_line = |record| {
+                    out.write_all(&serde_json::to_vec(&record)?)?;
+                    writeln!(out)
+                };
                 self.for_each(client, bar, &mut write_line).await?;
             }
         }
@@ -158,11 +163,11 @@ impl Export {
         self.for_each(client, bar, &mut |record| spool.push(&record))
             .await?;
         let names = spool.columns()?;
+        let has_all_names = names.len() == spool.name_count();
         let others = names.iter().filter(|name| **name != self.key);
         let columns: Vec<_> = [&self.key].into_iter().chain(others).collect();
         let delimiter = self.delimiter.or_else(|| likely_delimiter(&self.file));
         let delimiter = delimiter.unwrap_or(',');
-        let to_text = |value: &Value| localized_text(value, self.decimal_comma);
         if self.bom {
             out.write_all("\u{feff}".as_bytes())?;
         }
@@ -170,7 +175,10 @@ impl Export {
         let mut left_out = 0;
         let mut records = spool.reader()?;
         while let Some((_, record)) = records.read()? {
-            let text = |name: &String| record.get(name).map_or_default(to_text);
+            let text = |name: &String| -> Cow<'_, str> {
+                let value = record.get(name);
+                value.map_or_default(|value| localized_text(value, self.decimal_comma))
+            };
             let id = text(&self.key);
             let is_blank = |name: &String| name == KEY_COLUMN || text(name).is_empty();
             let reason = if id.is_empty() {
@@ -179,7 +187,7 @@ impl Export {
             } else if record.keys().all(is_blank) {
                 // An import would find no field, and a map needs one.
                 "all its fields are empty or null".to_owned()
-            } else if record.keys().all(|name| names.contains(name)) {
+            } else if has_all_names || record.keys().all(|name| names.contains(name)) {
                 write_row(out, delimiter, columns.iter().copied().map(text))?;
                 continue;
             } else {
@@ -204,10 +212,28 @@ impl Export {
             ..MapQuery::default()
         };
         let mut maps = client.maps().find(&self.prefix, &query);
-        while let Some(map) = maps.next().await? {
-            let id = map.key.strip_prefix(&self.prefix).unwrap_or(&map.key);
-            write(to_file(&self.key, id, map.fields))?;
-            bar.inc(1);
+        // The node reads the next page while this one is written.
+        let (sender, mut pages) = mpsc::channel(1);
+        let mut fetching = JoinSet::new();
+        fetching.spawn(async move {
+            while let Ok(permit) = sender.reserve().await
+                && let Some(page) = maps.next_page().await?
+            {
+                permit.send(page);
+            }
+            Ok::<_, ClientError>(())
+        });
+        while let Some(page) = pages.recv().await {
+            let count = page.len();
+            for map in page {
+                let id = map.key.strip_prefix(&self.prefix).unwrap_or(&map.key);
+                write(to_file(&self.key, id, map.fields))?;
+            }
+            bar.inc(count as u64);
+        }
+        // The pages also end after an error.
+        while let Some(result) = fetching.join_next().await {
+            result??;
         }
         Ok(())
     }

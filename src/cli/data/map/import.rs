@@ -6,7 +6,7 @@ use std::{io, mem, path::PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use grapevine_client::{Client, ClientError, Condition, Fields, MAX_BATCH, WriteResult};
+use grapevine_client::{Client, ClientError, Condition, MAX_BATCH, WriteResult};
 use grapevine_model::map::escape_fields;
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::spawn_blocking};
@@ -76,13 +76,13 @@ pub(crate) struct Import {
     dry_run: bool,
 }
 
-struct Record {
-    key: String,
-    fields: Fields,
+#[derive(Default)]
+struct Batch {
+    /// The number of each row, with the reason why it has no record.
+    rows: Vec<(u64, Option<String>)>,
+    /// The write of each row that has a record.
+    writes: Vec<Value>,
 }
-
-/// The number of each row, with its record or the reason why it has none.
-type Batch = Vec<(u64, anyhow::Result<Record>)>;
 
 impl Import {
     pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
@@ -101,7 +101,7 @@ impl Import {
                 store(client, &batch).await.with_context(|| {
                     format!(
                         "the import stopped at row {}; it is safe to run it again",
-                        batch[0].0
+                        batch.rows[0].0
                     )
                 })?
             };
@@ -113,7 +113,7 @@ impl Import {
                     output.flush()
                 })?;
             }
-            bar.inc(batch.len() as u64);
+            bar.inc(batch.rows.len() as u64);
         }
         let imported = bar.position() - refused;
         bar.finish_and_clear();
@@ -175,19 +175,18 @@ impl Import {
 
 /// Counts the stored maps that have a key of the file.
 async fn count_replaced(client: &Client, prefix: &str, keys: &KeyAssigner) -> anyhow::Result<u64> {
-    let mut maps = client.maps().list(prefix);
+    let mut maps = client.maps().keys(prefix);
     let mut count = 0;
-    while let Some(map) = maps.next().await? {
-        count += u64::from(keys.has_assigned(&map.key));
+    while let Some(key) = maps.next().await? {
+        count += u64::from(keys.has_assigned(&key));
     }
     Ok(count)
 }
 
 fn unreadable_rows(batch: &Batch) -> Vec<(u64, String)> {
-    let errors = batch
-        .iter()
-        .filter_map(|(row, record)| Some((*row, format!("{:#}", record.as_ref().err()?))));
-    errors.collect()
+    let rows = batch.rows.iter().cloned();
+    rows.filter_map(|(row, reason)| Some((row, reason?)))
+        .collect()
 }
 
 fn read_batches(
@@ -196,24 +195,25 @@ fn read_batches(
     keys: &mut KeyAssigner,
     sender: &mpsc::Sender<Batch>,
 ) -> anyhow::Result<()> {
-    let mut batch = Batch::new();
+    let mut batch = Batch::default();
     let mut bytes = 0;
     let result = reader.read(parser, &mut |row| {
-        let record = row.record.and_then(|(id, fields)| {
-            Ok(Record {
-                key: keys.assign(id)?,
-                fields: escape_fields(fields),
-            })
+        let write = row.record.and_then(|(id, fields)| {
+            let mut write = json!({ "collection": "maps", "op": "put", "key": keys.assign(id)? });
+            write["fields"] = escape_fields(fields).into();
+            Ok(write)
         });
-        batch.push((row.number, record));
+        let reason = write.as_ref().err().map(|error| format!("{error:#}"));
+        batch.rows.push((row.number, reason));
+        batch.writes.extend(write);
         bytes += row.bytes;
-        if batch.len() == MAX_BATCH || bytes >= BATCH_BYTES {
+        if batch.rows.len() == MAX_BATCH || bytes >= BATCH_BYTES {
             bytes = 0;
             sender.blocking_send(mem::take(&mut batch))?;
         }
         Ok(())
     });
-    if !batch.is_empty() {
+    if !batch.rows.is_empty() {
         sender.blocking_send(batch)?;
     }
     result.with_context(|| format!("cannot read {}", reader.file.input.name))
@@ -221,36 +221,32 @@ fn read_batches(
 
 /// Stores the records of a batch. Returns the refused rows, with their reasons.
 async fn store(client: &Client, batch: &Batch) -> Result<Vec<(u64, String)>, ClientError> {
-    let writes: Vec<Value> = batch
-        .iter()
-        .filter_map(|(_, record)| record.as_ref().ok())
-        .map(|Record { key, fields }| {
-            json!({
-                "collection": "maps", "op": "put", "key": key, "fields": fields,
-            })
-        })
-        .collect();
-    let results = match client.batch(&writes).await {
+    let results = match client.batch_minimal(&batch.writes).await {
         Err(error) if has_status(&error, &[400, 413, 422]) => Vec::new(),
         results => results?,
     };
     let mut are_done = results.iter().map(WriteResult::is_done);
-    let mut refusals = Vec::new();
-    for (row, record) in batch {
-        match record {
-            Err(error) => refusals.push((*row, format!("{error:#}"))),
-            Ok(_) if are_done.next() == Some(true) => {}
-            // The cause may be another row, or the size of the batch. So it is sent again alone.
-            Ok(Record { key, fields }) => {
-                match client.maps().put(key, fields, None, &Condition::None).await {
-                    Err(error) if has_status(&error, &[400, 403, 409, 413, 422]) => {
-                        refusals.push((*row, format!("{key}: {error}")));
-                    }
-                    result => drop(result?),
-                }
+    let mut refusals = unreadable_rows(batch);
+    let rows = batch.rows.iter().filter(|(_, reason)| reason.is_none());
+    for ((row, _), write) in rows.zip(&batch.writes) {
+        if are_done.next() == Some(true) {
+            continue;
+        }
+        // The cause may be another row, or the size of the batch. So it is sent again alone.
+        let key = write["key"].as_str().expect("each write has a key");
+        let fields = write["fields"].as_object().expect("each write has fields");
+        match client
+            .maps()
+            .put_minimal(key, fields, None, &Condition::None)
+            .await
+        {
+            Err(error) if has_status(&error, &[400, 403, 409, 413, 422]) => {
+                refusals.push((*row, format!("{key}: {error}")));
             }
+            result => result?,
         }
     }
+    refusals.sort_by_key(|(row, _)| *row);
     Ok(refusals)
 }
 

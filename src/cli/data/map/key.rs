@@ -18,21 +18,25 @@ pub(super) const KEY_COLUMN: &str = grapevine_table::EXPORT_KEY;
 const FIELD_MARK: &str = "$field:";
 
 /// Returns a record as a file has it, with `id` in `column`.
-pub(super) fn to_file(column: &str, id: &str, fields: Fields) -> Fields {
-    let mut record = Fields::from_iter([(column.to_owned(), id.into())]);
-    for (name, value) in fields {
+pub(super) fn to_file(column: &str, id: &str, mut fields: Fields) -> Fields {
+    let mut marked = Vec::new();
+    fields.retain(|name, value| {
         let needs_mark = if name == KEY_COLUMN {
             // Also with another key column, because the import may have no `--key`.
             true
         } else if name == column {
-            id_text(&value).as_deref() != Some(id)
+            id_text(value).as_deref() != Some(id)
         } else {
             name.starts_with(FIELD_MARK)
         };
-        let mark = if needs_mark { FIELD_MARK } else { "" };
-        record.insert(format!("{mark}{name}"), value);
-    }
-    record
+        if needs_mark {
+            marked.push((format!("{FIELD_MARK}{name}"), value.take()));
+        }
+        !needs_mark
+    });
+    fields.extend(marked);
+    fields.entry(column).or_insert_with(|| id.into());
+    fields
 }
 
 /// Returns the fields of a record that [`to_file`] made.
@@ -40,14 +44,15 @@ pub(super) fn from_file(column: &str, mut record: Fields) -> Fields {
     if column == KEY_COLUMN {
         record.remove(column);
     }
-    // A marked field comes last, so that it replaces the key in its column.
-    let (marked, plain): (Vec<_>, Vec<_>) = record
-        .into_iter()
-        .partition(|(name, _)| name.starts_with(FIELD_MARK));
-    let marked = marked
-        .into_iter()
-        .map(|(name, value)| (field_name(&name).to_owned(), value));
-    plain.into_iter().chain(marked).collect()
+    let mut marked = Vec::new();
+    record.retain(|name, value| {
+        let field = name.strip_prefix(FIELD_MARK);
+        marked.extend(field.map(|field| (field.to_owned(), value.take())));
+        field.is_none()
+    });
+    // A marked field replaces the key in its column.
+    record.extend(marked);
+    record
 }
 
 /// Returns the name of the field in a column.
@@ -56,7 +61,7 @@ pub(super) fn field_name(column: &str) -> &str {
 }
 
 fn id_text(value: &Value) -> Option<String> {
-    (value.is_string() || value.is_number()).then(|| cell_text(value))
+    (value.is_string() || value.is_number()).then(|| cell_text(value).into_owned())
 }
 
 /// The part of a key that comes from the file.

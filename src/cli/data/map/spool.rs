@@ -6,12 +6,12 @@
 use std::{
     collections::{BTreeSet, HashMap},
     fs::File,
+    hash::{BuildHasher as _, RandomState},
     io::{self, BufRead as _, BufReader, BufWriter, Seek as _, SeekFrom, Write as _},
 };
 
 use anyhow::Context as _;
 use grapevine_client::Fields;
-use grapevine_model::short_hash;
 
 pub(super) const MAX_RARE_COLUMNS: usize = 256;
 /// A column is rare if it has more than this many rows for each record that fills it.
@@ -23,7 +23,9 @@ pub(super) struct Spool {
     file: BufWriter<File>,
     rows: u64,
     /// The number of records with each field, by the hash of its name.
-    uses: HashMap<u128, u64>,
+    uses: HashMap<u64, u64>,
+    /// Its key is random, so no user can choose two names with the same hash.
+    hasher: RandomState,
 }
 
 impl Spool {
@@ -33,6 +35,7 @@ impl Spool {
             file: BufWriter::new(file),
             rows: 0,
             uses: HashMap::new(),
+            hasher: RandomState::new(),
         })
     }
 
@@ -40,7 +43,7 @@ impl Spool {
     pub(super) fn push(&mut self, record: &Fields) -> io::Result<()> {
         self.rows += 1;
         for name in record.keys() {
-            *self.uses.entry(short_hash(name.as_bytes())).or_default() += 1;
+            *self.uses.entry(self.hasher.hash_one(name)).or_default() += 1;
         }
         serde_json::to_writer(&mut self.file, record)?;
         writeln!(self.file)
@@ -57,6 +60,10 @@ impl Spool {
             match rare.map(|name| COLUMN_COST / self.uses(name)).sum::<u64>() {
                 0 => columns.extend(record.into_iter().map(|(name, _)| name)),
                 cost => candidates.push((cost, offset)),
+            }
+            // In most tables, the first records already have all names.
+            if columns.len() == self.uses.len() {
+                return Ok(columns);
             }
         }
         // The cheapest records come first. In the order of the keys, a record with the key `!`
@@ -75,6 +82,11 @@ impl Spool {
         Ok(columns)
     }
 
+    /// Returns the number of different field names in all records.
+    pub(super) fn name_count(&self) -> usize {
+        self.uses.len()
+    }
+
     /// Starts at the first record. Call [`Self::columns`] first.
     pub(super) fn reader(&self) -> io::Result<SpoolReader<'_>> {
         let mut file = BufReader::new(self.file.get_ref());
@@ -83,7 +95,7 @@ impl Spool {
     }
 
     fn uses(&self, name: &str) -> u64 {
-        let uses = self.uses.get(&short_hash(name.as_bytes()));
+        let uses = self.uses.get(&self.hasher.hash_one(name));
         uses.copied().unwrap_or(1)
     }
 

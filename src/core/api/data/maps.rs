@@ -39,6 +39,10 @@ pub struct MapPage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub count: Option<u64>,
+    /// With `keys=true`, the keys of this page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub keys: Option<Vec<String>>,
     /// The `cursor` of the next page; null on the last page.
     #[schema(required)]
     pub next: Option<String>,

@@ -9,7 +9,9 @@ use utoipa::IntoParams;
 
 use crate::{
     live::filter::read_fields,
-    openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
+    openapi::describe::{
+        ConditionalHeaders, FencingHeaders, MapPath, PreferHeader, SessionTokenHeader,
+    },
     problem::Problem,
     request::{
         ApiRequest, ApiResult, Cursor, LifetimeQuery, Limit, ListKind, Path, cursor, flag, ok_json,
@@ -49,6 +51,10 @@ pub(crate) struct ListQuery {
     /// With `true`, a page has a `count` and no items. `limit` and `order` then have no effect.
     #[param(value_type = Option<bool>, example = false)]
     count: Option<String>,
+    /// With `true`, a page has `keys` and no items. It cannot be used with `where`, `order`,
+    /// `descending`, `invalid` or `count`.
+    #[param(value_type = Option<bool>, example = false)]
+    keys: Option<String>,
     /// The maximum number of items in a page; the default is 100.
     #[serde(default)]
     #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
@@ -111,7 +117,23 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     let position = position.as_deref();
     let session = &request.session;
     let caller = &request.caller;
-    if flag("count", request.query.count.as_deref())? {
+    let is_count = flag("count", request.query.count.as_deref())?;
+    if flag("keys", request.query.keys.as_deref())? {
+        if is_count || !query.is_plain() {
+            let detail = "keys cannot be used with where, order, descending, invalid or count";
+            return Err(Problem::malformed("keys", detail));
+        }
+        let limit = request.query.limit.0;
+        let maps = &request.state.maps;
+        let (keys, next) = maps.keys(caller, session, query, position, limit).await?;
+        return ok_json(&MapPage {
+            items: Vec::new(),
+            count: None,
+            keys: Some(keys),
+            next: next.map(|next| cursor::write(kind, next.as_bytes())),
+        });
+    }
+    if is_count {
         let (count, next) = request
             .state
             .maps
@@ -120,6 +142,7 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
         return ok_json(&MapPage {
             items: Vec::new(),
             count: Some(count as u64),
+            keys: None,
             next: next.map(|next| cursor::write(kind, &next)),
         });
     }
@@ -172,14 +195,20 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
 /// Nulls, integers of 64 bits and doubles come back equal. A larger integer is refused.
 #[utoipa::path(
     put, path = "/v1/maps/{key}", tag = "data: maps", operation_id = "putMap",
-    params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(
+        MapPath, LifetimeQuery, ConditionalHeaders, PreferHeader, FencingHeaders, SessionTokenHeader
+    ),
     request_body(content = Object, example = json!({"theme": "dark", "visits": 7})),
     responses(
         (
             status = 200, description = "The fields", body = Object,
             headers(("Grapevine-Expires" = String))
         ),
-        (status = 201, description = "The fields of the new map", body = Object)
+        (status = 201, description = "The fields of the new map", body = Object),
+        (
+            status = 204, description = "Written, with `Prefer: return=minimal`",
+            headers(("Grapevine-Expires" = String))
+        )
     )
 )]
 pub(crate) async fn put(
@@ -191,7 +220,11 @@ pub(crate) async fn put(
     let preconditions = request.preconditions()?;
     request.caller.rights().check_for(Role::Write, &id)?;
     let fields = object(request.any_json().await?)?;
-    let put = MapCommand::Put { fields, lifetime };
+    let put = MapCommand::Put {
+        fields,
+        lifetime,
+        returns: request.return_preference(),
+    };
     request.write(id, put, preconditions).await
 }
 
@@ -204,7 +237,9 @@ pub(crate) async fn put(
 /// Without a body, only the lifetime changes.
 #[utoipa::path(
     patch, path = "/v1/maps/{key}", tag = "data: maps", operation_id = "patchMap",
-    params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(
+        MapPath, LifetimeQuery, ConditionalHeaders, PreferHeader, FencingHeaders, SessionTokenHeader
+    ),
     request_body(content = Option<Object>, example = json!({"theme": "light", "draft": null})),
     responses(
         (
@@ -212,6 +247,10 @@ pub(crate) async fn put(
             headers(("Grapevine-Expires" = String))
         ),
         (status = 201, description = "The fields of the new map", body = Object),
+        (
+            status = 204, description = "Written, with `Prefer: return=minimal`",
+            headers(("Grapevine-Expires" = String))
+        ),
         (status = 404, description = "The map does not exist, and the request has no fields")
     )
 )]
@@ -227,9 +266,12 @@ pub(crate) async fn patch(
         .optional_any_json()
         .await?
         .map_or(Ok(Map::new()), object)?;
-    request
-        .write(id, MapCommand::Patch { patch, lifetime }, preconditions)
-        .await
+    let patch = MapCommand::Patch {
+        patch,
+        lifetime,
+        returns: request.return_preference(),
+    };
+    request.write(id, patch, preconditions).await
 }
 
 /// Remove a map

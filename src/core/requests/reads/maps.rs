@@ -92,6 +92,30 @@ impl MapQueries {
         Ok(Page { items, next })
     }
 
+    /// Like [`Self::list`] for a plain query, but returns only the keys, and the next cursor.
+    pub async fn keys(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        query: MapQuery,
+        cursor: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<(Vec<String>, Option<String>), ServiceError> {
+        let after = self.decode_cursor(caller, session, &query, cursor).await?;
+        let request = PageRequest {
+            prefix: query.prefix,
+            after: after.map(|after| after.key),
+            limit,
+        };
+        let reader = self.reads.read(caller, session).await?;
+        let page = reader.list(Collection::Maps, request, |reader, id, entity| {
+            Ok(Map::read(entity, reader.now_ms).map(|_| id.key().into()))
+        });
+        let Page { items, next } = page.await?;
+        let keys: Result<_, _> = items.into_iter().map(String::from_utf8).collect();
+        Ok((keys.map_err(ServiceError::internal)?, next))
+    }
+
     /// Counts the matches in one large page. Also returns the cursor of the next page.
     pub async fn count(
         &self,

@@ -100,6 +100,10 @@ impl FieldValue {
     /// Returns what a request must have to store a field that a read has shown as `json`.
     #[must_use]
     pub fn escape(json: Value) -> Value {
+        // Only an object or an array can have a special meaning, or be refused.
+        if !json.is_object() && !json.is_array() {
+            return json;
+        }
         match Self::from_json(json.clone()) {
             Ok(value) if value.to_json() == json => json,
             Ok(_) | Err(_) => json!({ REPLACE: json }),
@@ -190,11 +194,11 @@ impl FieldValue {
 
 /// Returns what a put must have to store `fields` as they are.
 #[must_use]
-pub fn escape_fields(fields: Object<String, Value>) -> Object<String, Value> {
+pub fn escape_fields(mut fields: Object<String, Value>) -> Object<String, Value> {
+    for json in fields.values_mut() {
+        *json = FieldValue::escape(json.take());
+    }
     fields
-        .into_iter()
-        .map(|(name, json)| (name, FieldValue::escape(json)))
-        .collect()
 }
 
 /// Returns the member `name`, if `json` is an object that has no other.
