@@ -1,6 +1,7 @@
 //! Tests of `dump` and `load`: the data arrives complete and unchanged, and only once.
 
 mod later_requests;
+mod many_items;
 
 use std::{fs, path::Path, process::Output};
 

@@ -14,7 +14,6 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, bail};
 use clap::Args;
 use grapevine_api::MAX_MEMBERS_PER_WRITE;
 use grapevine_client::{Client, List};
@@ -29,7 +28,6 @@ use super::{
     skip_damaged::SkipDamaged,
 };
 use crate::{
-    data::kv,
     nodes::OneNode,
     terminal::{Destination, Summary, escape_lines, progress},
 };
@@ -97,7 +95,7 @@ async fn write(client: &Client, destination: &Destination) -> anyhow::Result<Cou
     let raw_data = client.raw_data();
     // A loaded contact finds its groups by their names, so they come first.
     dumper.contact_metadata(is_group).await?;
-    dumper.contacts().await?;
+    dumper.all(Kind::Contact, raw_data.contacts()).await?;
     dumper.contact_metadata(|item| !is_group(item)).await?;
     // A count during the dump must not be in the metadata alone, or its retry would be lost.
     dumper
@@ -107,16 +105,10 @@ async fn write(client: &Client, destination: &Destination) -> anyhow::Result<Cou
     while let Some(counter) = counters.next().await? {
         dumper.item(Kind::Counter, counter.to_json())?;
     }
-    dumper.key_values().await?;
+    dumper.all(Kind::KeyValue, raw_data.key_values()).await?;
     dumper.all(Kind::Map, raw_data.maps()).await?;
     dumper.sets().await?;
-    let mut topics = raw_data.topics();
-    while let Some(topic) = topics.next().await? {
-        let name = topic["key"].as_str().unwrap_or_default().to_owned();
-        dumper.item(Kind::Topic, topic)?;
-        let messages = raw_data.messages(&name);
-        dumper.all(Kind::Message, messages).await?;
-    }
+    dumper.topics().await?;
     dumper
         .metadata(&[
             Collection::Fences,
@@ -185,49 +177,30 @@ impl Dumper<'_> {
         Ok(())
     }
 
-    async fn contacts(&mut self) -> anyhow::Result<()> {
+    async fn topics(&mut self) -> anyhow::Result<()> {
         let raw_data = self.client.raw_data();
-        let mut contacts = raw_data.contacts();
-        while let Some(mut contact) = contacts.next().await? {
-            // `vcard` names the raw properties. A photo is one too.
-            if !contact["vcard"][0].is_null() {
-                let id = contact["id"].as_str().unwrap_or_default();
-                let card = raw_data.card_data(id).await;
-                let card = card.with_context(|| format!("cannot read the contact {id}"))?;
-                // The contact was deleted after the list was read.
-                let Some(card) = card else {
-                    continue;
-                };
-                contact["card"] = card;
+        let mut topics = raw_data.topics();
+        while let Some(mut topic) = topics.next().await? {
+            let name = topic["key"].as_str().unwrap_or_default().to_owned();
+            let messages = topic
+                .as_object_mut()
+                .and_then(|topic| topic.remove("messages"));
+            self.item(Kind::Topic, topic)?;
+            if let Some(Value::Array(messages)) = messages {
+                for message in messages {
+                    self.item(Kind::Message, message)?;
+                }
+            } else {
+                self.all(Kind::Message, raw_data.messages(&name)).await?;
             }
-            self.item(Kind::Contact, contact)?;
-        }
-        Ok(())
-    }
-
-    async fn key_values(&mut self) -> anyhow::Result<()> {
-        let mut keys = self.client.raw_data().keys();
-        while let Some(mut entry) = keys.next().await? {
-            let Some(key) = entry["key"].as_str() else {
-                bail!("the node listed an entry without a key: {entry}");
-            };
-            let read = self.client.kv().get(key).await;
-            let read = read.with_context(|| format!("cannot read the key {key}"))?;
-            // The key was deleted after the list was read.
-            let Some(read) = read else {
-                continue;
-            };
-            kv::add_value(&mut entry, read.value);
-            self.item(Kind::KeyValue, entry)?;
         }
         Ok(())
     }
 
     /// Writes each set in lines of as many members as fit in a request.
     async fn sets(&mut self) -> anyhow::Result<()> {
-        let mut sets = self.client.sets().list("");
+        let mut sets = self.client.raw_data().sets();
         while let Some(set) = sets.next().await? {
-            let mut members = self.client.sets().members(&set.key);
             let line = |members: Vec<Value>| {
                 let mut line = json!({ "key": set.key, "members": members });
                 if let Some(expires_at) = &set.expires_at {
@@ -235,14 +208,20 @@ impl Dumper<'_> {
                 }
                 line
             };
+            // The members of a small set fit in one line.
             let mut some = Vec::new();
-            let mut bytes = 0;
-            while let Some(member) = members.next().await? {
-                bytes += member.to_string().len();
-                some.push(member);
-                if some.len() == MAX_MEMBERS_PER_WRITE || bytes >= MEMBERS_BYTES_PER_LINE {
-                    self.item(Kind::Set, line(std::mem::take(&mut some)))?;
-                    bytes = 0;
+            if let Some(members) = set.members {
+                some = members;
+            } else {
+                let mut members = self.client.sets().members(&set.key);
+                let mut bytes = 0;
+                while let Some(member) = members.next().await? {
+                    bytes += member.to_string().len();
+                    some.push(member);
+                    if some.len() == MAX_MEMBERS_PER_WRITE || bytes >= MEMBERS_BYTES_PER_LINE {
+                        self.item(Kind::Set, line(std::mem::take(&mut some)))?;
+                        bytes = 0;
+                    }
                 }
             }
             if !some.is_empty() {

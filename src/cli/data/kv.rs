@@ -226,7 +226,7 @@ async fn piped_value() -> anyhow::Result<Vec<u8>> {
 }
 
 /// Adds a value to a JSON object: its media type, and `text` or `base64`.
-pub(crate) fn add_value(object: &mut serde_json::Value, value: Value) {
+fn add_value(object: &mut serde_json::Value, value: Value) {
     object["content_type"] = value.content_type.into();
     match std::str::from_utf8(&value.bytes) {
         Ok(text) => object["text"] = text.into(),

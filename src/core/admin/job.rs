@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use derive_more::Constructor;
 use grapevine_crdt::raw::Entity;
-use grapevine_data::{Caller, PageRequest, Reader, Receipts, Reply, ServiceError, Write, cbor};
+use grapevine_data::{
+    Caller, PageRequest, Reader, Receipts, Replies, Reply, ServiceError, Write, cbor,
+};
 use grapevine_model::{Collection, EntityId};
 use grapevine_requests::{LocalNode, Reads, Session, Sessions, Writes};
 use serde::{Serialize, de::DeserializeOwned};
@@ -78,11 +80,15 @@ impl Job<'_> {
 
     /// Makes all `writes`. Returns their replies, or the first error.
     pub(crate) async fn write(&mut self, writes: Vec<Write>) -> Result<Vec<Reply>, ServiceError> {
-        let replies =
-            self.jobs
-                .writes
-                .write_all(self.caller, &self.session, writes, &mut self.written);
-        replies.await?.into_iter().collect()
+        self.write_each(writes).await?.into_iter().collect()
+    }
+
+    /// Makes all `writes`. One that fails does not stop the others.
+    pub(crate) async fn write_each(&mut self, writes: Vec<Write>) -> Result<Replies, ServiceError> {
+        self.jobs
+            .writes
+            .write_all(self.caller, &self.session, writes, &mut self.written)
+            .await
     }
 
     /// Returns the session token that covers the writes of the job.

@@ -3,14 +3,14 @@
 use std::{fmt::Debug, sync::Arc};
 
 use derive_more::Constructor;
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, Fence};
 use grapevine_data::{
-    Caller, Command, DataView, Metadata, Page, PageRequest, Reader, ServiceError, Write,
-    dumped_fence, invalid_metadata, record_holder, to_api,
+    Caller, Command, DataView, Metadata, Page, PageRequest, Reader, ServiceError, TopicCommand,
+    Write, dumped_fence, invalid_metadata, record_holder, to_api,
 };
-use grapevine_model::{Collection, EntityId, Role};
-use grapevine_requests::{Confirmations, Session, confirm_system_writes};
-use grapevine_store::WriteMode;
+use grapevine_model::{Collection, EntityId, Role, Topic};
+use grapevine_requests::{Confirmations, Posts, Session, confirm_system_writes};
+use grapevine_store::{Listed, WriteMode};
 use serde::{Deserialize, Serialize};
 
 use crate::Jobs;
@@ -23,6 +23,16 @@ pub struct MetadataItem {
     key: String,
     data: Metadata,
 }
+
+/// The change that an item asks for.
+enum Change {
+    Write(Box<Write>),
+    /// Every node has the fences, so this change goes to no replica.
+    Holder(EntityId, Fence),
+}
+
+/// The result of each item, in the order of the request.
+type Results = Vec<Result<(), ServiceError>>;
 
 /// Returns the collection `name`, if its entities can have metadata.
 fn collection(name: &str) -> Result<Collection, ServiceError> {
@@ -37,6 +47,7 @@ fn collection(name: &str) -> Result<Collection, ServiceError> {
 pub struct DumpMetadata {
     jobs: Jobs,
     confirmations: Arc<Confirmations>,
+    posts: Arc<Posts>,
 }
 
 impl DumpMetadata {
@@ -67,43 +78,95 @@ impl DumpMetadata {
                 });
             item.as_ref().map(to_api::json).transpose()
         };
-        reader.list(collection, page, show).await
+        // A deleted entity can have metadata too.
+        reader
+            .list_only(Listed::Stored, collection, page, show)
+            .await
     }
 
-    /// Writes one item of [`Self::list`]. Returns the new session token.
+    /// Writes items of [`Self::list`], in as many commits as they need. An item that is refused
+    /// does not stop the others. Also returns the new session token.
     pub async fn load(
         &self,
         caller: &Caller,
         session: Session,
-        item: MetadataItem,
-    ) -> Result<String, ServiceError> {
+        items: Vec<MetadataItem>,
+    ) -> Result<(Results, String), ServiceError> {
         caller.rights().require(Role::Admin)?;
         caller.rights().require_everything()?;
-        let id = EntityId::new(collection(&item.collection)?, item.key)?;
-        if id.collection() != Collection::Fences {
-            let write = Write::new(id, Command::LoadMetadata(Box::new(item.data)));
-            return Ok(self.jobs.writes.write(caller, session, write).await?.1);
+        let mut results = vec![Ok(()); items.len()];
+        let mut holders = Vec::new();
+        let mut writes = Vec::new();
+        for (index, item) in items.into_iter().enumerate() {
+            match self.read_item(caller, item) {
+                Ok(Change::Holder(id, holder)) => holders.push((index, id, holder)),
+                Ok(Change::Write(write)) => writes.push((index, *write)),
+                Err(error) => results[index] = Err(error),
+            }
         }
-        self.jobs.local.require_hub_admin(caller)?;
-        // Every node has the fences, so this write goes to no replica.
-        let Metadata::Holder(token) = item.data else {
-            return Err(invalid_metadata());
+        if !holders.is_empty() {
+            self.load_holders(caller, holders, &mut results).await?;
+        }
+        let mut job = self.jobs.begin(caller, session);
+        if !writes.is_empty() {
+            let (indexes, writes): (Vec<_>, _) = writes.into_iter().unzip();
+            for (index, reply) in indexes.into_iter().zip(job.write_each(writes).await?) {
+                results[index] = reply.map(drop);
+            }
+        }
+        Ok((results, job.finish().await?))
+    }
+
+    fn read_item(&self, caller: &Caller, item: MetadataItem) -> Result<Change, ServiceError> {
+        let write = match (collection(&item.collection)?, item.data) {
+            (Collection::Fences, Metadata::Holder(token)) => {
+                self.jobs.local.require_hub_admin(caller)?;
+                let holder = dumped_fence(&item.key, token)?;
+                let id = EntityId::new(Collection::Fences, item.key)?;
+                return Ok(Change::Holder(id, holder));
+            }
+            (Collection::Fences, _) => return Err(invalid_metadata()),
+            (Collection::Topics, Metadata::Retention(body)) => {
+                let command = TopicCommand::SetRetention {
+                    retention: self.posts.check_retention(body)?,
+                    keeps_count: false,
+                    keeps_seconds: false,
+                };
+                Write::new(Topic::new(item.key)?.settings_id(), Command::Topic(command))
+            }
+            (collection, data) => {
+                let id = EntityId::new(collection, item.key)?;
+                Write::new(id, Command::LoadMetadata(Box::new(data)))
+            }
         };
-        let holder = dumped_fence(id.key(), token)?;
-        let _writing = self.jobs.local.begin_writing()?;
+        Ok(Change::Write(Box::new(write)))
+    }
+
+    /// Records holders in one commit. Each has the index of its result.
+    async fn load_holders(
+        &self,
+        caller: &Caller,
+        holders: Vec<(usize, EntityId, Fence)>,
+        results: &mut Results,
+    ) -> Result<(), ServiceError> {
+        let local = &self.jobs.local;
+        let _writing = local.begin_writing()?;
         self.confirmations.check_concern(caller)?;
-        let audited = caller.audit().begin(Role::Admin, "load metadata");
-        let audited = audited.with_entity(&id);
-        audited.record(
-            self.jobs
-                .local
-                .store
-                .write_batch(WriteMode::Queued, move |batch| {
-                    record_holder(&holder, batch)
-                })
-                .await?,
-        )?;
-        confirm_system_writes(&self.jobs.local, caller, id.partition());
-        self.jobs.begin(caller, session).finish().await
+        let mut entries = Vec::new();
+        let mut fences = Vec::new();
+        for (index, id, holder) in holders {
+            let audited = caller.audit().begin(Role::Admin, "load metadata");
+            entries.push((index, id.partition(), audited.with_entity(&id)));
+            fences.push(holder);
+        }
+        let recorded = local.store.write_batch(WriteMode::Queued, move |batch| {
+            let recorded = fences.iter().map(|holder| record_holder(holder, batch));
+            recorded.collect::<Vec<_>>()
+        });
+        for ((index, partition, audited), result) in entries.into_iter().zip(recorded.await?) {
+            results[index] = audited.record(result).map(drop);
+            confirm_system_writes(local, caller, partition);
+        }
+        Ok(())
     }
 }

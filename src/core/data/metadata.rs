@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fmt::Debug};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_api::{MessageBody, Tally};
+use grapevine_api::{CardData, MessageBody, RetentionBody, Tally};
 use grapevine_crdt::raw::{Entity, Fence, Seq};
 use grapevine_model::{Attributes, Collection, EntityId, IdempotencyRecord, TOKEN_LIMIT};
 use grapevine_store::Snapshot;
@@ -62,6 +62,10 @@ pub enum Metadata {
     Request(String),
     /// Attributes of an entity of a feature, in base64.
     Attributes(BTreeMap<String, String>),
+    /// The retention of the topic that the key names. It is only loaded, because lists show it.
+    Retention(RetentionBody),
+    /// The card data of a contact. It is only loaded, because lists show it.
+    Card(CardData),
 }
 
 impl Metadata {

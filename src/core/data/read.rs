@@ -6,3 +6,4 @@
 pub(crate) mod data_view;
 pub(crate) mod page;
 pub(crate) mod reader;
+pub(crate) mod small_family;

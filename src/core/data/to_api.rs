@@ -40,6 +40,7 @@ pub(crate) fn topic_settings(retention: Retention, topic: &Topic) -> TopicSettin
         key: topic.name().to_owned(),
         retain_count: retention.count,
         retain_seconds: retention.seconds,
+        messages: None,
     }
 }
 

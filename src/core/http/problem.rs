@@ -87,7 +87,6 @@ impl Problem {
         Self::new(ProblemKind::TooLarge, detail)
     }
 
-    #[cfg(test)]
     pub(crate) const fn status(&self) -> StatusCode {
         self.kind.status()
     }

@@ -346,7 +346,7 @@ impl Service {
                 bundles.clone(),
                 options.retention,
             ),
-            metadata: DumpMetadata::new(jobs.clone(), confirmations.clone()),
+            metadata: DumpMetadata::new(jobs.clone(), confirmations.clone(), posts.clone()),
             purges: Purges::new(jobs.clone(), clients.clone(), user_rules.clone(), folders),
             unused_files: UnusedFiles::new(jobs.clone(), cluster.clone()),
             unbinding: Unbinding::new(jobs, confirmations.clone()),

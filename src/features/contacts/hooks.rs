@@ -11,8 +11,8 @@ use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
     ChangeFormat, CollectionType, CommandWriter, Comparison, EntityOperation, Feature,
-    FeatureCollection, FeatureCommand, HintedChange, Metadata, OfflineCommand, RawChange, Reader,
-    RecoverCommand, Reply, ServiceError, Write, cbor, raw_change,
+    FeatureCollection, FeatureCommand, HintedChange, Metadata, OfflineCommand, Preconditions,
+    RawChange, Reader, RecoverCommand, Reply, ServiceError, Write, cbor, raw_change,
 };
 use grapevine_store::{Rows, Snapshot, StoreError};
 use serde_json::json;
@@ -111,6 +111,10 @@ impl CollectionType for Hooks {
         metadata: Metadata,
         writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError> {
+        if let Metadata::Card(data) = metadata {
+            let command = Arc::new(ContactCommand::PutCardData(data));
+            return command.run(id, &Preconditions::default(), writer).map(drop);
+        }
         let attributes = metadata.into_attributes()?;
         writer.write(id, |edit| {
             Ok((

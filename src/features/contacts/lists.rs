@@ -63,7 +63,7 @@ impl Contacts {
         caller: &Caller,
         session: &Session,
         request: ContactsRequest,
-        show: impl Fn(&Contact) -> Result<Vec<u8>, ServiceError> + Send + 'static,
+        show: impl Fn(&Contact, &Entity) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page<Vec<u8>>, ServiceError> {
         let query = read_query(&request.search)?;
         let is_search = !query.readings().is_empty();
@@ -90,7 +90,8 @@ impl Contacts {
 
         let reader = self.reads.read(caller, session).await?;
         let show = move |id: &str, entity: &Entity| {
-            read_contact(id, entity).as_ref().map(&show).transpose()
+            let contact = read_contact(id, entity);
+            contact.map(|contact| show(&contact, entity)).transpose()
         };
         let (items, next) = if sees_all {
             let audited = begin_book_read(caller, if is_search { "search" } else { "list" });

@@ -341,8 +341,9 @@ async fn a_loaded_invalid_record_is_corrected_step_by_step() {
     let [office, ann, _] = actors(&node, &tokens);
     let fields = json!({"status": 42, "hours": 10, "site": {"floor": "top"}, "editor": "eve"});
     let item = json!({"collection": "maps", "key": "order1", "data": {"map": {"fields": fields}}});
-    ann.call("POST", "/v1/metadata", item.clone(), 403).await;
-    office.call("POST", "/v1/metadata", item, 204).await;
+    let body = json!({"items": [item]});
+    ann.call("POST", "/v1/metadata", body.clone(), 403).await;
+    office.call("POST", "/v1/metadata", body, 200).await;
     assert_eq!(ann.get(ORDER).await, fields);
     for (patch, status) in [
         (json!({"status": 42}), 422),

@@ -1,6 +1,9 @@
 //! Reads and writes the data of all collections as JSON values, for dumps.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use grapevine_api::{BatchResults, SetEntry};
 use serde_json::{Value, json};
 
 use crate::{
@@ -9,7 +12,8 @@ use crate::{
         body::Payload,
         call::{Call, escaped},
     },
-    error::{Result, found},
+    data::batch::check_result,
+    error::Result,
     list::List,
 };
 
@@ -26,17 +30,22 @@ impl Client {
 }
 
 impl RawData<'_> {
-    /// Lists all contacts.
+    /// Lists all contacts. One with photos or other properties that no field holds has `card`.
     #[must_use]
     pub fn contacts(&self) -> List<Value> {
-        self.list("/v1/contacts")
+        self.list("/v1/contacts?card=true")
     }
 
-    /// Lists all keys, without their values:
-    /// `{"key", "content_type", "size", "updated_at", "expires_at"?}`.
+    /// Lists all key-values, with their values.
     #[must_use]
-    pub fn keys(&self) -> List<Value> {
-        self.list("/v1/kv")
+    pub fn key_values(&self) -> List<Value> {
+        self.list("/v1/kv?values=true")
+    }
+
+    /// Lists all sets. A small one has its members.
+    #[must_use]
+    pub fn sets(&self) -> List<SetEntry> {
+        List::new(self.0, Call::get("/v1/sets?values=true"))
     }
 
     /// Lists all maps.
@@ -45,10 +54,10 @@ impl RawData<'_> {
         self.list("/v1/maps")
     }
 
-    /// Lists all topics with their settings.
+    /// Lists all topics with their settings. A small one has its `messages`.
     #[must_use]
     pub fn topics(&self) -> List<Value> {
-        self.list("/v1/topics")
+        self.list("/v1/topics?values=true")
     }
 
     /// Lists the messages of a topic, oldest first.
@@ -63,15 +72,18 @@ impl RawData<'_> {
         self.list(&format!("/v1/metadata/{}", escaped(collection)))
     }
 
-    /// Writes an item of [`Self::metadata`]. It needs the role `admin`.
+    /// Writes up to [`MAX_BATCH`](crate::MAX_BATCH) items of [`Self::metadata`], and returns the
+    /// result of each one. It needs the role `admin`.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
-    pub async fn load_metadata(&self, item: &Value) -> Result<()> {
-        self.write(Call::post("/v1/metadata").repeatable().json(item)?)
-            .await
+    pub async fn load_metadata(&self, items: &[Value]) -> Result<Vec<Result<()>>> {
+        let call = Call::post("/v1/metadata").repeatable();
+        let call = call.json(&BTreeMap::from([("items", items)]))?;
+        let BatchResults { results } = self.0.send(call).await?.json()?;
+        Ok(results.iter().map(check_result).collect())
     }
 
     /// Creates or replaces the contact `id`. `contact` has the same format as in
@@ -86,19 +98,7 @@ impl RawData<'_> {
         self.write(Call::put(path).json(contact)?).await
     }
 
-    /// Returns the photos and the other properties of a contact's card that no field holds; `None`
-    /// if there is no such contact.
-    ///
-    /// Cancel safe.
-    ///
-    /// # Errors
-    /// The [common errors](crate::ClientError#common-errors).
-    pub async fn card_data(&self, id: &str) -> Result<Option<Value>> {
-        let call = Call::get(format!("/v1/contacts/{}/card", escaped(id)));
-        found(self.0.send(call).await.and_then(|response| response.json()))
-    }
-
-    /// Replaces the data that [`Self::card_data`] returns.
+    /// Replaces the `card` of a contact in [`Self::contacts`].
     ///
     /// If cancelled, the change may still happen.
     ///

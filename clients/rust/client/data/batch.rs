@@ -1,5 +1,7 @@
 //! Many writes in one request.
 
+use std::collections::BTreeMap;
+
 use grapevine_api::{BatchResults, WriteBody};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -30,7 +32,23 @@ impl Client {
     /// A write that fails has its problem in its result.
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>> {
-        let mut call = Call::post("/v1/batch").json(&json!({ "writes": writes }))?;
+        self.send_batch(Call::post("/v1/batch"), writes).await
+    }
+
+    /// Like [`Self::batch`], but the result of a put or a patch of a map has no `value` and no
+    /// `etag`. That is faster, above all for large maps.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// Those of [`Self::batch`].
+    pub async fn batch_minimal(&self, writes: &[Value]) -> Result<Vec<WriteResult>> {
+        self.send_batch(Call::post("/v1/batch").minimal(), writes)
+            .await
+    }
+
+    async fn send_batch(&self, call: Call, writes: &[Value]) -> Result<Vec<WriteResult>> {
+        let mut call = call.json(&BTreeMap::from([("writes", writes)]))?;
         call.idempotent = writes.iter().all(is_idempotent);
         if writes.iter().all(accepts_key) {
             match self
@@ -51,18 +69,19 @@ impl Client {
         let call = Call::post("/v1/batch").json(&json!({ "writes": [write] }))?;
         let response = self.send(call).await?;
         let result = response.json::<BatchResults>()?.results.pop();
-        if let Some(WriteResult {
-            status,
-            problem: Some(problem),
-            ..
-        }) = result
-        {
-            let problem = Problem::read(status, problem.to_string().as_bytes(), None);
-            return Err(ClientError::Problem(Box::new(problem)));
-        }
+        result.as_ref().map_or(Ok(()), check_result)?;
         serde_json::from_value(result.and_then(|result| result.value).unwrap_or_default())
             .map_err(|error| ClientError::unexpected(&response.node, error))
     }
+}
+
+/// Returns the problem of a write as an error.
+pub(crate) fn check_result(result: &WriteResult) -> Result<()> {
+    let Some(problem) = &result.problem else {
+        return Ok(());
+    };
+    let problem = Problem::read(result.status, problem.to_string().as_bytes(), None);
+    Err(ClientError::Problem(Box::new(problem)))
 }
 
 /// Returns the collection and the operation of a write.

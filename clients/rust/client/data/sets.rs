@@ -39,6 +39,7 @@ impl Sets<'_> {
                 key: key.to_owned(),
                 size: 0,
                 expires_at: None,
+                members: None,
             }),
         }
     }

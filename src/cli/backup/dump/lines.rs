@@ -59,6 +59,37 @@ impl Kind {
     }
 }
 
+/// One line of a dump.
+#[derive(Debug)]
+pub(crate) struct Item {
+    pub(crate) kind: Kind,
+    pub(crate) json: Value,
+    /// The number of the line. The first is 1.
+    pub(crate) line: u64,
+    /// The size of the line.
+    pub(crate) bytes: usize,
+}
+
+impl Item {
+    /// Returns the id, name or key.
+    pub(crate) fn name(&self) -> &str {
+        let field = match self.kind {
+            Kind::Contact | Kind::Message => "id",
+            Kind::Schema => "prefix",
+            // Dumps before version 3 have these names.
+            Kind::Counter if self.json["key"].is_null() => "name",
+            Kind::Topic if self.json["key"].is_null() => "topic",
+            Kind::Counter
+            | Kind::KeyValue
+            | Kind::Map
+            | Kind::Set
+            | Kind::Topic
+            | Kind::Metadata => "key",
+        };
+        self.json[field].as_str().unwrap_or("?")
+    }
+}
+
 /// The number of items of each kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts([u64; Kind::ALL.len()]);
@@ -100,7 +131,7 @@ pub(crate) struct Head {
 /// Reads a whole dump and calls `take` for each item. Returns its first line, and the counts.
 pub(crate) fn read(
     mut input: impl BufRead,
-    take: &mut dyn FnMut(Kind, Value) -> anyhow::Result<()>,
+    take: &mut dyn FnMut(Item) -> anyhow::Result<()>,
 ) -> anyhow::Result<(Head, Counts)> {
     let first = line(&mut input)?.context("the file is empty")?;
     let head: Value = serde_json::from_slice(&first).context("this is not a Grapevine dump")?;
@@ -120,7 +151,7 @@ pub(crate) fn read(
     let mut number: u64 = 1;
     while let Some(bytes) = line(&mut input)? {
         number += 1;
-        let value: Value = serde_json::from_slice(&bytes)
+        let mut value: Value = serde_json::from_slice(&bytes)
             .with_context(|| format!("line {number} is not valid JSON"))?;
         check_exact_json(&bytes).with_context(|| format!("line {number}"))?;
         if let Some(end) = value.get("end") {
@@ -134,12 +165,18 @@ pub(crate) fn read(
             );
             return Ok((Head { id, replica }, counts));
         }
-        let (kind, item) = Kind::ALL
+        let (kind, json) = Kind::ALL
             .into_iter()
-            .find_map(|kind| Some((kind, value.get(kind.field())?.clone())))
+            .find_map(|kind| Some((kind, value.get_mut(kind.field())?.take())))
             .with_context(|| format!("line {number} has an unknown kind of item"))?;
         counts.add(kind);
-        take(kind, item).with_context(|| format!("line {number}"))?;
+        let item = Item {
+            kind,
+            json,
+            line: number,
+            bytes: bytes.len(),
+        };
+        take(item).with_context(|| format!("line {number}"))?;
     }
     bail!("the dump is incomplete: the last line is missing")
 }
@@ -173,8 +210,8 @@ mod tests {
 
     fn kinds(text: &str) -> anyhow::Result<Vec<Kind>> {
         let mut kinds = Vec::new();
-        let mut take = |kind, _| {
-            kinds.push(kind);
+        let mut take = |item: Item| {
+            kinds.push(item.kind);
             Ok(())
         };
         read(text.as_bytes(), &mut take)?;

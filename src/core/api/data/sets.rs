@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 /// The maximum number of members that one request adds or removes.
 pub const MAX_MEMBERS_PER_WRITE: usize = 1_000;
 
-/// A set, without its members.
+/// A set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetEntry {
     /// The key.
@@ -18,6 +18,10 @@ pub struct SetEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expires_at: Option<String>,
+    /// All members, if the list has values and this set is small.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub members: Option<Vec<Value>>,
 }
 
 /// Members to add and to remove, at most 1,000 together.

@@ -88,6 +88,10 @@ pub struct TopicSettings {
     /// How many seconds a message is kept; null for the limit of the node. By default, a node has
     /// none.
     pub retain_seconds: Option<u64>,
+    /// All messages, oldest first, if the list has values and this topic is small.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub messages: Option<Vec<Message>>,
 }
 
 /// The retention to set, at most the limits of the node.

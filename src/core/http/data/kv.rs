@@ -14,8 +14,6 @@ use grapevine_model::{
     rfc3339,
 };
 use grapevine_service::{KvCommand, ServiceError, value_tag, write::grammar::amount};
-use serde::Deserialize;
-use utoipa::IntoParams;
 
 use crate::{
     openapi::describe::{
@@ -23,52 +21,28 @@ use crate::{
     },
     problem::{Problem, ProblemKind},
     request::{
-        ApiRequest, ApiResult, Cursor, LifetimeQuery, Limit, ListKind, Path, content,
+        ApiRequest, ApiResult, LifetimeQuery, ListKind, Path, content,
         outcome::{set_expiry, set_version},
         page,
-        query::flag,
+        query::ValuesQuery,
         tagged_response, to_json,
     },
 };
 
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ListQuery {
-    /// Only the keys that begin with this text.
-    #[serde(default)]
-    #[param(example = "gr")]
-    prefix: String,
-    /// With `true`, each item has its value, as `text` or `base64`.
-    #[param(value_type = Option<bool>, example = true)]
-    values: Option<String>,
-    /// The maximum number of items in a page; the default is 100.
-    #[serde(default)]
-    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
-    limit: Limit,
-    /// The `next` of the previous page. Send it back unchanged.
-    #[serde(default)]
-    #[param(value_type = String, max_length = 4096)]
-    cursor: Cursor,
-}
-
 /// List the keys
 ///
-/// The list has the sizes and types of the values, and on request the values too. A page ends
-/// early when it reaches 8 MiB.
+/// The list has the sizes and types of the values, and on request the values too, as `text` or
+/// `base64`. A page ends early when it reaches 8 MiB.
 #[utoipa::path(
     get, path = "/v1/kv", tag = "data: key-values", operation_id = "listKeyValues",
-    params(ListQuery, SessionTokenHeader),
+    params(ValuesQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>
     ))
 )]
-pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<ValuesQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Kv);
-    let query = &request.query;
-    let mut page_request = query.cursor.page(kind, query.limit.0)?;
-    page_request.prefix.clone_from(&query.prefix);
-    let with_values = flag("values", query.values.as_deref())?;
+    let (page_request, with_values) = request.query.page(kind)?;
     let reader = request.read().await?;
     let signer = request.state.signer.clone();
     let entries = reader.list(Collection::Kv, page_request, move |reader, id, entity| {

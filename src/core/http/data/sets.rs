@@ -13,25 +13,27 @@ use crate::{
     openapi::describe::{ConditionalHeaders, MemberPath, SessionTokenHeader, SetPath},
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, LifetimeQuery, ListKind, PageQuery, Path, PrefixQuery, empty,
-        json_bytes, outcome::set_expires_at, page, read_response, tagged_response, to_json,
+        ApiRequest, ApiResult, LifetimeQuery, ListKind, PageQuery, Path, empty, json_bytes,
+        outcome::set_expires_at, page, query::ValuesQuery, read_response, tagged_response, to_json,
         with_token,
     },
 };
 
 /// List the sets
+///
+/// With `values=true`, a small set has its `members`. Those of the others need their own list.
 #[utoipa::path(
     get, path = "/v1/sets", tag = "advanced: sets", operation_id = "listSets",
-    params(PrefixQuery, SessionTokenHeader),
+    params(ValuesQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<SetEntry>
     ))
 )]
-pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<ValuesQuery>) -> ApiResult {
     let kind = ListKind::Sets;
-    let page_request = request.query.page(kind)?;
+    let (page_request, with_values) = request.query.page(kind)?;
     let reader = request.read().await?;
-    page(kind, reader.sets(page_request, to_json).await?)
+    page(kind, reader.sets(page_request, with_values, to_json).await?)
 }
 
 /// Get the size of a set

@@ -10,23 +10,26 @@ use crate::{
     data::maps::object,
     openapi::describe::{ConditionalHeaders, SessionTokenHeader, TopicPath},
     request::{
-        ApiRequest, ApiResult, ListKind, Path, PrefixQuery, empty, page, read_response, with_token,
+        ApiRequest, ApiResult, ListKind, Path, empty, page, query::ValuesQuery, read_response,
+        with_token,
     },
 };
 
 /// List the topics
+///
+/// With `values=true`, a small topic has its `messages`. Those of the others need their own list.
 #[utoipa::path(
     get, path = "/v1/topics", tag = "advanced: topics", operation_id = "listTopics",
-    params(PrefixQuery, SessionTokenHeader),
+    params(ValuesQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of topics, sorted by name", body = Page<TopicSettings>
     ))
 )]
-pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<ValuesQuery>) -> ApiResult {
     let kind = ListKind::Topics;
-    let page_request = request.query.page(kind)?;
+    let (page_request, with_values) = request.query.page(kind)?;
     let reader = request.read().await?;
-    page(kind, reader.topics(page_request).await?)
+    page(kind, reader.topics(page_request, with_values).await?)
 }
 
 /// Get the retention of a topic

@@ -115,6 +115,39 @@ impl PrefixQuery {
     }
 }
 
+/// The query of a list of keys whose items can have their values.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ValuesQuery {
+    /// Only the keys that begin with this text.
+    #[serde(default)]
+    #[param(example = "gr")]
+    prefix: String,
+    /// With `true`, the items have their values.
+    #[param(value_type = Option<bool>, example = true)]
+    values: Option<String>,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 4096)]
+    cursor: Cursor,
+}
+
+impl ValuesQuery {
+    /// Requests the page of the list `kind`. Also returns true if its items have their values.
+    pub(crate) fn page(&self, kind: ListKind) -> Result<(PageRequest, bool), Problem> {
+        let request = PageRequest {
+            prefix: self.prefix.clone(),
+            ..self.cursor.page(kind, self.limit.0)?
+        };
+        Ok((request, flag("values", self.values.as_deref())?))
+    }
+}
+
 /// The parameter `limit`: from 1 to [`MAX_PAGE_LIMIT`].
 #[derive(Deserialize)]
 #[serde(try_from = "String")]

@@ -5,15 +5,16 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use axum::extract::State;
 use grapevine_api::Page;
-use grapevine_contacts_model::{Contact, SortBy, SortLocale};
+use grapevine_contacts_model::{Contact, SortBy, SortLocale, card_data};
+use grapevine_crdt::raw::Entity;
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
     problem::Problem,
-    request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, page, to_json},
+    request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, flag, page, to_json},
 };
 use grapevine_service::ServiceError;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use utoipa::IntoParams;
 
 use crate::{Contacts, ContactsRequest};
@@ -70,6 +71,9 @@ pub(crate) struct ContactsQuery {
     /// The fields to return, separated by commas; `id` is always returned.
     #[param(example = "name,phones", pattern = "^[a-z_]+(,[a-z_]+)*$")]
     fields: Option<String>,
+    /// With `true`, a contact with entries in `vcard` also has its card data, as `card`.
+    #[param(value_type = Option<bool>, example = false)]
+    card: Option<String>,
     /// The maximum number of items in a page; the default is 100.
     #[serde(default)]
     #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
@@ -98,6 +102,7 @@ pub(crate) async fn list(
 ) -> ApiResult {
     let query = &request.query;
     let fields = query.fields.as_deref().map(read_fields).transpose()?;
+    let with_card = flag("card", query.card.as_deref())?;
     let sort = query.sort.as_deref().map(|name| {
         let detail = "sort must be name, family or given";
         SortBy::from_name(name).ok_or_else(|| Problem::malformed("sort", detail))
@@ -116,8 +121,8 @@ pub(crate) async fn list(
     };
     let caller = &request.caller;
     let session = &request.session;
-    let contacts = contacts.contacts(caller, session, list_request, move |contact| {
-        show(contact, fields.as_ref())
+    let contacts = contacts.contacts(caller, session, list_request, move |contact, entity| {
+        show(contact, fields.as_ref(), with_card.then_some(entity))
     });
     page(CONTACTS, contacts.await?)
 }
@@ -136,17 +141,22 @@ fn read_fields(text: &str) -> Result<BTreeSet<&'static str>, Problem> {
 }
 
 /// Returns the JSON of a contact, with all fields or only those in `fields`. The id is always
-/// there.
+/// there. With its `entity`, it also has its card data.
 fn show(
     contact: &Contact,
     fields: Option<&BTreeSet<&'static str>>,
+    entity: Option<&Entity>,
 ) -> Result<Vec<u8>, ServiceError> {
-    let Some(fields) = fields else {
+    let card = entity.filter(|_| !contact.vcard.is_empty());
+    if fields.is_none() && card.is_none() {
         return to_json(contact);
-    };
+    }
     let mut json = serde_json::to_value(contact).map_err(ServiceError::internal)?;
-    if let Value::Object(json) = &mut json {
+    if let (Value::Object(json), Some(fields)) = (&mut json, fields) {
         json.retain(|name, _| name == "id" || fields.contains(name.as_str()));
+    }
+    if let Some(entity) = card {
+        json["card"] = json!(card_data::read(entity));
     }
     to_json(&json)
 }
@@ -159,7 +169,7 @@ mod tests {
 
     #[test]
     fn every_field_of_a_contact_can_be_requested() {
-        use grapevine_crdt::raw::{Dot, Entity, LwwMapView, ReplicaId, Seq, Timestamp};
+        use grapevine_crdt::raw::{Dot, LwwMapView, ReplicaId, Seq, Timestamp};
 
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
         let mut entity = Entity::default();

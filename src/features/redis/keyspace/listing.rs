@@ -20,7 +20,7 @@ pub(crate) async fn key_names(
     }
     if collection == Collection::Sets {
         let owned = reader.clone();
-        let sets = reader.sets(request, move |set| {
+        let sets = reader.sets(request, false, move |set| {
             let id = EntityId::new(Collection::Kv, set.key.as_str())?;
             let is_visible =
                 includes(&set.key) && visible_collection(&owned, &id)? == Some(collection);

@@ -1,14 +1,19 @@
 //! Reads of sets.
 
 use grapevine_api::SetEntry;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityId,
-    set::{Member, SetKey},
+    set::{Member, SetKey, SetState},
 };
-use grapevine_store::EntityRow;
+use grapevine_store::{EntityRow, StoreError};
+use serde_json::Value;
 
 use super::members::{list_members, no_set, set_tag};
-use crate::{Page, PageBuilder, PageRequest, Reader, ServiceError, Tag, read_set, to_api};
+use crate::{
+    Page, PageBuilder, PageRequest, Reader, ServiceError, Tag,
+    read::small_family::read_small_family, read_set, to_api,
+};
 
 impl Reader {
     /// Returns a set without its members, and its tag.
@@ -24,6 +29,7 @@ impl Reader {
             key: key.text().to_owned(),
             size: state.size(),
             expires_at: state.expires_ms().map(to_api::time),
+            members: None,
         };
         Ok((entry, tag))
     }
@@ -62,9 +68,7 @@ impl Reader {
                     if row.is_hidden() {
                         return Ok(None);
                     }
-                    let entity = row.read()?;
-                    let member = Member::read(id.key(), &entity);
-                    let member = member.filter(|_| state.contains(&entity));
+                    let member = live_member(&state, &id, &row.read()?);
                     member.as_ref().map(&render).transpose()
                 })
             };
@@ -74,10 +78,20 @@ impl Reader {
         audited.record_page(page.await)
     }
 
-    /// Lists the sets that have members.
+    /// Returns all members of a set, if it is small.
+    fn few_members(&self, key: &SetKey) -> Result<Option<Vec<Value>>, StoreError> {
+        let state = read_set(&self.view, key, self.now_ms)?;
+        read_small_family(
+            |visit| list_members(&self.view, key, None, visit),
+            |id, entity| Ok(live_member(&state, id, entity).map(|member| member.to_json())),
+        )
+    }
+
+    /// Lists the sets that have members. `with_members` adds the members of small sets.
     pub async fn sets(
         self,
         request: PageRequest,
+        with_members: bool,
         render: impl Fn(&SetEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         let ranges = self
@@ -94,7 +108,12 @@ impl Reader {
                         return Ok(None);
                     };
                     match reader.set(&key) {
-                        Ok((entry, _)) => render(&entry).map(Some),
+                        Ok((mut entry, _)) => {
+                            if with_members {
+                                entry.members = reader.few_members(&key)?;
+                            }
+                            render(&entry).map(Some)
+                        }
                         Err(ServiceError::NotFound(_)) => Ok(None),
                         Err(error) => Err(error),
                     }
@@ -109,4 +128,8 @@ impl Reader {
         });
         audited.record_page(page.await)
     }
+}
+
+fn live_member(state: &SetState, id: &EntityId, entity: &Entity) -> Option<Member> {
+    Member::read(id.key(), entity).filter(|_| state.contains(entity))
 }

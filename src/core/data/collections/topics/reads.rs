@@ -12,7 +12,10 @@ use grapevine_store::{
 };
 
 use super::{commands::no_message, rows::IDS};
-use crate::{Page, PageBuilder, PageRequest, Reader, ServiceError, to_api};
+use crate::{
+    Page, PageBuilder, PageRequest, Reader, ServiceError, read::small_family::read_small_family,
+    to_api,
+};
 
 impl Reader {
     /// Returns a message, or [`ServiceError::NotFound`] if the topic does not have it.
@@ -96,7 +99,12 @@ impl Reader {
 
     /// Lists the topics. The number of messages that are read for a page is limited, hidden ones
     /// included.
-    pub async fn topics(self, request: PageRequest) -> Result<Page, ServiceError> {
+    /// `with_messages` adds the messages of small topics.
+    pub async fn topics(
+        self,
+        request: PageRequest,
+        with_messages: bool,
+    ) -> Result<Page, ServiceError> {
         let ranges = self
             .caller
             .rights()
@@ -109,7 +117,11 @@ impl Reader {
             let mut take = |page: &mut PageBuilder, name: &str| {
                 page.take(name, || match Topic::new(name) {
                     Ok(topic) if topic_exists(&reader.view, &topic, &mut budget)? => {
-                        to_api::json(&reader.topic_settings(&topic)?).map(Some)
+                        let mut settings = reader.topic_settings(&topic)?;
+                        if with_messages {
+                            settings.messages = reader.few_messages(&topic)?;
+                        }
+                        to_api::json(&settings).map(Some)
                     }
                     Ok(_) | Err(_) => Ok(None),
                 })
@@ -122,6 +134,20 @@ impl Reader {
             page.finish()
         });
         audited.record_page(page.await)
+    }
+
+    /// Returns all messages of a topic, oldest first, if it is small.
+    fn few_messages(&self, topic: &Topic) -> Result<Option<Vec<Message>>, ServiceError> {
+        let prefix = topic.prefix();
+        self.caller
+            .rights()
+            .check_all(Collection::Topics, &prefix)?;
+        let [first, end] = IDS.map(|bound| format!("{prefix}{bound}"));
+        let range = Range::in_family_of(&topic.settings_id(), &first, &end);
+        Ok(read_small_family(
+            |visit| list_range(&self.view, &range, visit),
+            |id, entity| listed_message(&self.view, id, entity),
+        )?)
     }
 }
 
