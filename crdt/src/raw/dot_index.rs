@@ -2,7 +2,7 @@
 
 use core::cmp::Reverse;
 
-use crate::raw::{CausalContext, Dot, ReplicaId, Seq, tree::Tree};
+use crate::raw::{CausalContext, Dot, ReplicaId, Seq, VersionVector, tree::Tree};
 
 /// A multiset of dots. A clone shares them.
 #[derive(Clone, Debug)]
@@ -37,6 +37,18 @@ impl DotIndex {
     pub(crate) fn dots(&self) -> Vec<Dot> {
         let mut dots: Vec<_> = self.cells.iter().map(|(dot, _)| dot.0).collect();
         dots.reverse();
+        dots
+    }
+
+    /// Like [`Self::dots`], without a visit of those that `vector` covers.
+    pub(crate) fn uncovered_dots(&self, vector: &VersionVector) -> Vec<Dot> {
+        let mut dots = Vec::new();
+        for (&replica, &seq) in self.last.iter() {
+            let downwards = self.cells.iter_from(&Reverse(Dot::new(replica, seq)));
+            let downwards = downwards.map(|(dot, _)| dot.0);
+            dots.extend(downwards.take_while(|dot| dot.replica == replica && !vector.covers(*dot)));
+        }
+        dots.sort_unstable();
         dots
     }
 

@@ -13,11 +13,13 @@
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
+use core::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::raw::{
-    CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, MergeRule,
-    ReplicaId, Value, VersionVector,
+    CausalContext, Cell, Dot, EDIT_MARKER_PREFIX, Fence, Field, FieldCell, FieldKey,
+    LARGE_ENTITY_FIELDS, MergeRule, ReplicaId, Value, VersionVector,
     shared_fields::{Iter, SharedFields},
 };
 
@@ -239,6 +241,33 @@ impl Entity {
             .filter_map(|(key, field)| Some((key.attribute()?, field)))
     }
 
+    /// Like [`Self::attributes`], for a range of names.
+    pub fn attributes_in(&self, names: Range<String>) -> impl Iterator<Item = (&str, &Field)> {
+        let Range { start, end } = names;
+        self.fields
+            .iter_from(&FieldKey::Attribute(start))
+            .map_while(|(key, field)| Some((key.attribute()?, field)))
+            .take_while(move |(name, _)| **name < *end)
+    }
+
+    /// Returns the markers of the offline edits that the write `dot` has applied, with their names.
+    /// In a large entity, the others are not visited.
+    #[must_use]
+    pub fn edit_markers_of(&self, dot: Dot) -> Vec<(&str, &Field)> {
+        let Some(index) = self.fields.version_index() else {
+            let has_dot = |(_, marker): &(&str, &Field)| marker.cells().any(|cell| cell.dot == dot);
+            return self
+                .attributes(EDIT_MARKER_PREFIX)
+                .filter(has_dot)
+                .collect();
+        };
+        let markers = index.edit_markers(dot).filter_map(|name| {
+            let (key, marker) = self.fields.get(&FieldKey::Attribute(name.to_owned()))?;
+            Some((key.attribute()?, marker))
+        });
+        markers.collect()
+    }
+
     /// Like [`Self::attributes`], with their keys.
     pub(crate) fn fields_with_prefix(
         &self,
@@ -276,6 +305,18 @@ impl Entity {
         let mut dots: Vec<_> = self.cells().map(|(_, cell)| cell.dot).collect();
         dots.sort_unstable();
         dots.dedup();
+        dots
+    }
+
+    /// Returns those of [`Self::dots`] that `vector` does not cover. In a large entity, the others
+    /// are not visited.
+    #[must_use]
+    pub fn uncovered_dots(&self, vector: &VersionVector) -> Vec<Dot> {
+        if let Some(index) = self.fields.dot_index() {
+            return index.uncovered_dots(vector);
+        }
+        let mut dots = self.dots();
+        dots.retain(|dot| !vector.covers(*dot));
         dots
     }
 

@@ -74,8 +74,7 @@ impl Handler<EventsCall> for ReadServer {
                 let vector = base.vector(id.partition());
                 let is_local = is_changed_by(writer, &entity, vector);
                 let json = renderer.event(&id, &entity, is_local, now_ms)?;
-                let mut dots = entity.dots();
-                dots.retain(|dot| !vector.covers(*dot));
+                let dots = entity.uncovered_dots(vector);
                 Some(LargeEvent { id, dots, json })
             });
             Ok((page, events.collect()))

@@ -26,10 +26,10 @@ pub struct EarlierEdits {
 impl EarlierEdits {
     /// Returns the writes that have applied these edits.
     pub(super) fn writes(&self, entity: &Entity) -> BTreeSet<Dot> {
+        let client = &self.client;
         let Range { start, end } = &self.numbers;
         entity
-            .attributes(&self.client)
-            .filter(|(name, _)| (&**start..&**end).contains(&&name[self.client.len()..]))
+            .attributes_in(format!("{client}{start}")..format!("{client}{end}"))
             .flat_map(|(_, marker)| marker.cells().map(|cell| cell.dot))
             .collect()
     }

@@ -188,6 +188,17 @@ impl<'a> LazyOrMap<'a> {
         self.with_paths(&mut paths.into_iter().map(Into::into))
     }
 
+    /// Returns a view in which only these `members` of the object in `field` are
+    /// [selected](OrMapView::selected_members), also in a small map. Use it only to read them.
+    #[must_use]
+    pub fn members(&self, field: &str, members: &[String]) -> OrMapView<'a> {
+        let object = Path::from(field);
+        let paths = members.iter().map(|name| object.join(name));
+        let mut map = self.partial(paths).into_owned();
+        map.selected_members = [(object.to_string(), members.iter().cloned().collect())].into();
+        map
+    }
+
     /// The part of [`Self::partial`] that is compiled once for all callers.
     fn with_paths(&self, paths: &mut dyn Iterator<Item = Path<'_>>) -> Cow<'_, OrMapView<'a>> {
         // The first write to an absent key cancels all its fields.
@@ -341,6 +352,10 @@ mod tests {
                 let dots: BTreeSet<_> = entity.cells().map(|(_, cell)| cell.dot).collect();
                 prop_assert_eq!(entity.dots(), Vec::from_iter(dots));
                 prop_assert!(entity.dots().into_iter().all(|dot| entity.has_dot(dot)));
+                let vector = [dot(0, now_ms / 2)].into_iter().map(|dot| (dot.replica, dot.seq)).collect();
+                let delta: BTreeSet<_> = entity.delta(&vector).iter().map(|change| change.cell.dot).collect();
+                prop_assert_eq!(entity.uncovered_dots(&vector), Vec::from_iter(delta));
+                prop_assert!(entity.replaced_dots().eq(entity.cells().flat_map(|(_, cell)| cell.seen.iter())));
                 prop_assert_eq!(entity.last_dots(), entity.dots().into_iter().collect::<CausalContext>());
                 prop_assert_eq!(entity.fields.totals(), CellTotals::new(&entity.fields.clone().take().collect::<Vec<_>>()));
                 for dot in entity.last_dots().iter() {

@@ -59,30 +59,40 @@ impl Observation {
     }
 
     /// Returns those of the `candidates` that the client had not observed, and of which `entity`
-    /// has more than markers. If it has no such write, the candidates are not visited.
+    /// has more than markers. `is_candidate` must be true for exactly the `candidates`.
+    ///
+    /// In a large entity, it visits about as many candidates as there are such unobserved writes.
     pub fn unobserved_among(
         &self,
         entity: &Entity,
         candidates: impl Iterator<Item = Dot>,
+        is_candidate: impl Fn(Dot) -> bool,
     ) -> BTreeSet<Dot> {
-        let unobserved = candidates.filter(|dot| !self.covers(*dot));
         let Some(index) = entity.fields.version_index() else {
-            let unobserved: BTreeSet<_> = unobserved.collect();
+            let unobserved: BTreeSet<_> = candidates.filter(|dot| !self.covers(*dot)).collect();
             return entity
                 .cells()
                 .filter(|(_, cell)| !cell.is_marker() && unobserved.contains(&cell.dot))
                 .map(|(_, cell)| cell.dot)
                 .collect();
         };
-        if index
-            .dots_after(DotKind::Replaceable, &self.context)
-            .all(|dot| self.covers(dot))
-        {
-            return BTreeSet::new();
+        let unobserved = || {
+            let dots = index.dots_after(DotKind::Replaceable, &self.context);
+            dots.filter(|dot| !self.covers(*dot))
+        };
+        // Either list can be long: the client has saved one field often, or others have written
+        // many fields. So both advance in step, and the shorter one gives the result.
+        let mut rest = unobserved();
+        let mut found = BTreeSet::new();
+        for dot in candidates {
+            if rest.next().is_none() {
+                return unobserved().filter(|dot| is_candidate(*dot)).collect();
+            }
+            if !self.covers(dot) && index.contains(DotKind::Replaceable, dot) {
+                found.insert(dot);
+            }
         }
-        unobserved
-            .filter(|dot| index.contains(DotKind::Replaceable, *dot))
-            .collect()
+        found
     }
 
     /// Returns the generations of the values that the client's own edits have in the whole map.
@@ -163,4 +173,41 @@ fn counts(entity: &Entity) -> impl Iterator<Item = (Origin, Count)> {
         )
     });
     steps.flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raw::{EDIT_MARKER_PREFIX, FieldCell, FieldKey, Rank, ReplicaId, Value};
+
+    #[test]
+    fn a_save_visits_few_of_the_earlier_saves_of_its_field() {
+        let dot = |seq| Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq));
+        let mut entity = Entity::default();
+        for seq in 1..=400 {
+            let map = OrMapView::new(&entity);
+            let mut write = map.write(dot(seq), Timestamp::from_unix_ms(seq), seq);
+            let name = if seq == 1 { "title" } else { "text" };
+            let mut cells = write.set(name, Vec::new()).finish();
+            if seq > 1 {
+                let key = FieldKey::Attribute(format!("{EDIT_MARKER_PREFIX}{seq}"));
+                let seen = CausalContext::default();
+                cells.push(FieldCell::new(
+                    key,
+                    Rank::default(),
+                    dot(seq),
+                    seen,
+                    Value::Tombstone,
+                ));
+            }
+            entity.merge_under(None, cells);
+            // The title is from somebody else, so no search among the saves finds it.
+            let mut visited = 0;
+            let saves = (2..=seq).map(dot).inspect(|_| visited += 1);
+            let is_save = |dot| !entity.edit_markers_of(dot).is_empty();
+            let found = Observation::default().unobserved_among(&entity, saves, is_save);
+            assert_eq!(found, (seq > 1).then(|| dot(seq)).into_iter().collect());
+            assert!(!entity.is_large() || visited <= 3, "{visited} of {seq}");
+        }
+    }
 }

@@ -6,9 +6,9 @@ use super::{
     keys::{MAP_CREATION_PREFIX, PATH_PREFIX, content, is_map_creation, is_nested, split_key},
     path::{self, Path},
     selection::Selection,
-    summary::Chunk,
+    summary::{Chunk, ChunkSummary},
 };
-use crate::raw::{Cell, Entity, Field, FieldKey};
+use crate::raw::{Cell, Dot, Entity, Field, FieldKey};
 
 impl FieldKey {
     /// Returns the path in a map to which the values, creations or masks under this key belong.
@@ -68,16 +68,37 @@ impl Entity {
     /// Returns the fields that have several cells. In a large entity, it visits few others.
     #[must_use]
     pub fn concurrent_fields(&self) -> Vec<(&FieldKey, &Field)> {
-        let is_concurrent = |(_, field): &(&FieldKey, &Field)| !field.conflicts().is_empty();
+        self.find_fields(
+            |chunk| chunk.has_concurrent_cells,
+            |field| !field.conflicts().is_empty(),
+        )
+    }
+
+    /// Returns the dots in the causal contexts of all cells. In a large entity, it visits few cells
+    /// that have none, such as edit markers.
+    pub fn replaced_dots(&self) -> impl Iterator<Item = Dot> {
+        let has_context = |field: &Field| field.cells().any(|cell| !cell.seen.is_empty());
+        let fields = self.find_fields(|chunk| chunk.has_contexts, has_context);
+        let cells = fields.into_iter().flat_map(|(_, field)| field.cells());
+        cells.flat_map(|cell| cell.seen.iter())
+    }
+
+    /// Returns the fields that match. `has_match` says whether a chunk has such a field.
+    fn find_fields(
+        &self,
+        has_match: impl Fn(&ChunkSummary) -> bool,
+        matches: impl Fn(&Field) -> bool,
+    ) -> Vec<(&FieldKey, &Field)> {
+        let is_match = |(_, field): &(&FieldKey, &Field)| matches(field);
         if !self.is_large() {
-            return self.fields().filter(is_concurrent).collect();
+            return self.fields().filter(is_match).collect();
         }
         let mut fields = Vec::new();
         let mut chunks: Vec<&Chunk> = self.fields.root().into_iter().collect();
         while let Some(chunk) = chunks.pop() {
-            if chunk.summary().has_concurrent_cells {
+            if has_match(chunk.summary()) {
                 let entries = chunk.entries().iter().map(|(key, field)| (key, field));
-                fields.extend(entries.filter(is_concurrent));
+                fields.extend(entries.filter(is_match));
                 chunks.extend(chunk.children().iter().rev());
             }
         }

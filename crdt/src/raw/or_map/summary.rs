@@ -75,6 +75,8 @@ pub(crate) struct ChunkSummary {
     pub(super) has_content: bool,
     /// True if a field has several cells.
     pub(super) has_concurrent_cells: bool,
+    /// True if a cell has a causal context that is not empty.
+    pub(super) has_contexts: bool,
     /// If the chunk has only slots that replicas have in one number: their sum.
     pub(super) slots: Option<SlotSum>,
 }
@@ -125,6 +127,10 @@ impl Chunk {
                     || children().any(|child| child.has_content),
                 has_concurrent_cells: fields().any(|field| !field.conflicts().is_empty())
                     || children().any(|child| child.has_concurrent_cells),
+                has_contexts: fields()
+                    .flat_map(Field::cells)
+                    .any(|cell| !cell.seen.is_empty())
+                    || children().any(|child| child.has_contexts),
                 data: DataSum::new(self),
                 min_key_length: of_fields.chain(of_children).min().unwrap_or(0),
                 slots: SlotSum::new(self),

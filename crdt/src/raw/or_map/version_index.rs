@@ -2,7 +2,7 @@
 //! of all cells. Each field adds some *facts*, and a merge replaces those of its field.
 
 use core::{cmp::Reverse, iter};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{Content, Entry, Generation, Slot, keys::content};
 use crate::raw::{
@@ -29,33 +29,56 @@ enum Fact {
     Time(Timestamp),
 }
 
-/// A multiset of facts, the greatest first. A clone shares them.
+/// A clone shares its trees.
 #[derive(Clone, Debug)]
-pub(crate) struct VersionIndex(Tree<Reverse<Fact>, usize>);
+pub(crate) struct VersionIndex {
+    /// A multiset, the greatest first.
+    facts: Tree<Reverse<Fact>, usize>,
+    /// Each write that has applied an offline edit, with the name of that edit's marker.
+    edit_markers: Tree<(Dot, Arc<str>), ()>,
+}
 
 impl VersionIndex {
     pub(crate) fn new<'a>(fields: impl Iterator<Item = (&'a FieldKey, &'a Field)>) -> Self {
         let mut counts = BTreeMap::new();
+        let mut edit_markers = Vec::new();
         for (key, field) in fields {
+            edit_markers.extend(marker_rows(key, field).map(|row| (row, ())));
             for_each_fact(key, field, |fact| {
                 *counts.entry(Reverse(fact)).or_insert(0) += 1;
             });
         }
-        Self(Tree::new(counts.into_iter().collect()))
+        edit_markers.sort_unstable();
+        edit_markers.dedup();
+        Self {
+            facts: Tree::new(counts.into_iter().collect()),
+            edit_markers: Tree::new(edit_markers),
+        }
     }
 
     /// Adds or removes the facts of a field.
     pub(crate) fn count(&mut self, key: &FieldKey, field: &Field, sign: Sign) {
         for_each_fact(key, field, |fact| {
-            self.0.update(Reverse(fact), |_, count| match sign {
+            self.facts.update(Reverse(fact), |_, count| match sign {
                 Sign::Plus => Some(count.unwrap_or(0) + 1),
                 Sign::Minus => Some(count? - 1).filter(|rest| *rest > 0),
             });
         });
+        for row in marker_rows(key, field) {
+            self.edit_markers
+                .update(row, |_, _| matches!(sign, Sign::Plus).then_some(()));
+        }
+    }
+
+    /// Returns the names of the edit markers that have a cell of the write `dot`.
+    pub(crate) fn edit_markers(&self, dot: Dot) -> impl Iterator<Item = &str> {
+        self.edit_markers
+            .iter_from(&(dot, Arc::default()))
+            .map_while(move |((other, name), ())| (*other == dot).then_some(&**name))
     }
 
     pub(super) fn contains(&self, kind: DotKind, dot: Dot) -> bool {
-        self.0.get(&Reverse(Fact::Dot(kind, dot))).is_some()
+        self.facts.get(&Reverse(Fact::Dot(kind, dot))).is_some()
     }
 
     /// Returns the last dot of each replica.
@@ -91,7 +114,7 @@ impl VersionIndex {
 
     /// Returns the time of the latest value or increment, whatever cancellations hide.
     pub(super) fn latest_time(&self) -> Timestamp {
-        match self.0.iter().next() {
+        match self.facts.iter().next() {
             Some((Reverse(Fact::Time(time)), _)) => *time,
             Some(_) | None => Timestamp::ZERO,
         }
@@ -107,8 +130,18 @@ impl VersionIndex {
     }
 
     fn facts_from(&self, first: Fact) -> impl Iterator<Item = Fact> {
-        self.0.iter_from(&Reverse(first)).map(|(fact, _)| fact.0)
+        self.facts
+            .iter_from(&Reverse(first))
+            .map(|(fact, _)| fact.0)
     }
+}
+
+/// Returns the keys that a field has in `edit_markers`.
+fn marker_rows(key: &FieldKey, field: &Field) -> impl Iterator<Item = (Dot, Arc<str>)> {
+    let name = key.attribute().filter(|_| key.is_edit_marker());
+    field
+        .cells()
+        .map_while(move |cell| Some((cell.dot, Arc::from(name?))))
 }
 
 fn for_each_fact(key: &FieldKey, field: &Field, mut add: impl FnMut(Fact)) {

@@ -13,11 +13,6 @@ pub(super) fn marker_name(id: Uuid) -> String {
     format!("{EDIT_MARKER_PREFIX}{}", id.simple())
 }
 
-/// Returns the markers of `entity` with their names.
-fn markers(entity: &Entity) -> impl Iterator<Item = (&str, &Field)> {
-    entity.attributes(EDIT_MARKER_PREFIX)
-}
-
 /// Returns the markers of the edits that several nodes have applied.
 pub(super) fn duplicated_markers(entity: &Entity) -> impl Iterator<Item = &Field> {
     let fields = entity.concurrent_fields().into_iter();
@@ -42,7 +37,7 @@ pub fn writes_of(id: Uuid, entity: &Entity) -> Vec<Dot> {
 /// Returns true if the write `dot` has applied an offline edit.
 #[must_use]
 pub fn has_edit_marker(entity: &Entity, dot: Dot) -> bool {
-    markers(entity).any(|(_, marker)| dots(marker).any(|other| other == dot))
+    !entity.edit_markers_of(dot).is_empty()
 }
 
 pub(super) fn find<'a>(entity: &'a Entity, name: &str) -> Option<&'a Field> {

@@ -1,7 +1,7 @@
 //! Uses the edit markers when a client sends edits again, or sends its next ones without a
 //! response.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use grapevine_crdt::raw::{
     CausalContext, Dot, EDIT_MARKER_PREFIX, EarlierEdits, Entity, Field, FieldKey, HiddenValues,
@@ -24,6 +24,42 @@ const CLIENT_DIGITS: usize = 20;
 /// so online writes still work.
 pub const MAX_EDIT_MARKER_BYTES: usize = 16 * 1_024 * 1_024;
 
+/// The writes that a client had observed, as far as edit markers show that: its earlier edits, and
+/// the duplicates of the writes in `observation`.
+struct MarkedWrites<'a> {
+    entity: &'a Entity,
+    observation: &'a Observation,
+    /// The names of the markers of the earlier edits that the person saw.
+    seen: Range<String>,
+}
+
+impl MarkedWrites<'_> {
+    fn iter(&self) -> impl Iterator<Item = Dot> {
+        let earlier = self.entity.attributes_in(self.seen.clone());
+        let duplicates =
+            duplicated_markers(self.entity).filter(|marker| self.is_observed_duplicate(marker));
+        earlier
+            .map(|(_, marker)| marker)
+            .chain(duplicates)
+            .flat_map(dots)
+    }
+
+    fn contains(&self, dot: Dot) -> bool {
+        let markers = self.entity.edit_markers_of(dot);
+        markers
+            .iter()
+            .any(|(name, marker)| contains(&self.seen, name) || self.is_observed_duplicate(marker))
+    }
+
+    fn is_observed_duplicate(&self, marker: &Field) -> bool {
+        !marker.conflicts().is_empty() && dots(marker).any(|dot| self.observation.covers(dot))
+    }
+}
+
+fn contains(names: &Range<String>, name: &str) -> bool {
+    (&*names.start..&*names.end).contains(&name)
+}
+
 impl OfflineEdit {
     /// Returns the name of the attribute that records that the edit was applied.
     #[must_use]
@@ -42,16 +78,22 @@ impl OfflineEdit {
             return request.clone();
         }
         let mut request = request.clone();
-        for (_, marker) in self
-            .earlier_markers(entity)
-            .filter(|(name, _)| !self.saw(name))
-        {
-            request.retain(|dot| dots(marker).all(|unseen| unseen != *dot));
+        let (unseen, seen) = self.earlier_markers();
+        if !unseen.is_empty() {
+            request.retain(|dot| {
+                let markers = entity.edit_markers_of(*dot);
+                !markers.iter().any(|(name, _)| contains(&unseen, name))
+            });
         }
         let observation = self.observation(&request);
+        let marked = MarkedWrites {
+            entity,
+            observation: &observation,
+            seen,
+        };
         // A write of which only markers are left has nothing that an edit could replace.
         let mut own =
-            observation.unobserved_among(entity, self.marked_writes(entity, &observation));
+            observation.unobserved_among(entity, marked.iter(), |dot| marked.contains(dot));
         own.append(&mut request);
         own
     }
@@ -78,46 +120,39 @@ impl OfflineEdit {
         })
     }
 
-    /// Returns the earlier edits of the client, and the duplicates of the writes in `observation`.
-    fn marked_writes(
-        &self,
-        entity: &Entity,
-        observation: &Observation,
-    ) -> impl Iterator<Item = Dot> {
-        let earlier = self
-            .earlier_markers(entity)
-            .filter(|(name, _)| self.saw(name))
-            .map(|(_, marker)| marker);
-        let duplicates = duplicated_markers(entity)
-            .filter(|marker| dots(marker).any(|dot| observation.covers(dot)));
-        earlier.chain(duplicates).flat_map(dots)
-    }
-
-    /// Returns the markers of the client's earlier edits, with their names.
-    fn earlier_markers<'a>(
-        &self,
-        entity: &'a Entity,
-    ) -> impl Iterator<Item = (&'a str, &'a Field)> + use<'a> {
+    /// Returns the names of the markers of the client's earlier edits: those that the person no
+    /// longer saw, because their record came from a node that lacked them, and then the others.
+    fn earlier_markers(&self) -> (Range<String>, Range<String>) {
+        if self.id.get_version() != Some(Version::Custom) {
+            return Default::default();
+        }
         let ours = self.marker();
-        let names_client = self.id.get_version() == Some(Version::Custom);
-        entity
-            .attributes(&ours[..EDIT_MARKER_PREFIX.len() + CLIENT_DIGITS])
-            .take_while(move |(name, _)| names_client && *name < &*ours)
+        let first = ours[..EDIT_MARKER_PREFIX.len() + CLIENT_DIGITS].to_owned();
+        let since = self.own_since.map_or_default(marker_name);
+        let since = since.clamp(first.clone(), ours.clone());
+        (first..since.clone(), since..ours)
     }
 
-    /// Returns false for the marker of an own edit that the person no longer saw, because their
-    /// record came from a node that lacked it.
-    fn saw(&self, marker: &str) -> bool {
-        self.own_since.is_none_or(|id| *marker >= *marker_name(id))
+    /// Returns true if the client had read or made any write, even if its cells are replaced.
+    pub(crate) fn has_observed_any(&self, context: MergeContext<'_>) -> bool {
+        let mut markers = context.entity.attributes_in(self.earlier_markers().1);
+        !self.observation(context.own).is_empty() || markers.next().is_some()
     }
 
-    /// Returns the writes that the client had read or made, even if their cells are replaced.
-    #[must_use]
-    pub fn observed_writes(&self, context: MergeContext<'_>) -> Observation {
-        let mut observation = self.observation(context.own);
-        let marked: Vec<_> = self.marked_writes(context.entity, &observation).collect();
-        observation.extend(marked);
-        observation
+    /// Returns the test for the writes that the client had read or made, even if their cells are
+    /// replaced.
+    pub fn observed_writes(&self, context: MergeContext<'_>) -> impl Fn(Dot) -> bool {
+        let observation = self.observation(context.own);
+        move |dot| {
+            observation.covers(dot) || {
+                let marked = MarkedWrites {
+                    entity: context.entity,
+                    observation: &observation,
+                    seen: self.earlier_markers().1,
+                };
+                marked.contains(dot)
+            }
+        }
     }
 
     /// Returns the values that were conflicts when the client read the entity, with their

@@ -10,11 +10,13 @@ use grapevine_model::Collection;
 pub(super) fn entity_clock(collection: Collection, entity: &Entity) -> EntityClock {
     let mut dots = entity.last_dots();
     let mut clock = EntityClock::default();
-    for (key, cell) in entity.cells() {
-        dots.merge(&cell.seen);
-        if collection == Collection::Kv && matches!(key, FieldKey::Register(_)) {
-            clock.time_ms = Some(cell.rank.time().unix_ms());
-        }
+    entity.replaced_dots().for_each(|dot| dots.insert(dot));
+    if collection == Collection::Kv {
+        // Registers sort before all other fields.
+        let registers = entity
+            .cells()
+            .take_while(|(key, _)| matches!(key, FieldKey::Register(_)));
+        clock.time_ms = registers.last().map(|(_, cell)| cell.rank.time().unix_ms());
     }
     for dot in dots.iter() {
         let writer = Origin::from(dot.replica).to_string();

@@ -38,8 +38,7 @@ impl PreviousState {
             return Self::Unknown;
         }
         render().map_or(Self::Unknown, |json| {
-            let replaced = after.cells().flat_map(|(_, cell)| cell.seen.iter());
-            let writes = replaced.chain(after.dots());
+            let writes = after.replaced_dots().chain(after.uncovered_dots(known));
             let new: BTreeSet<_> = writes.filter(|dot| !known.covers(*dot)).collect();
             let skips_states = new.len() > 1;
             Self::Event { json, skips_states }

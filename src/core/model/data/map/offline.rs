@@ -191,9 +191,7 @@ impl Operation {
             // Two clients may create the same map.
             Self::Put(_) => false,
             Self::Patch(_, Creates::All) => edit.version == EntityVersion::default(),
-            Self::Patch(..) | Self::Delete => {
-                !edit.supersedes && edit.observed_writes(context).is_empty()
-            }
+            Self::Patch(..) | Self::Delete => !edit.supersedes && !edit.has_observed_any(context),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Edits of contacts that clients made offline.
 
-use std::{cell::LazyCell, sync::Arc};
+use std::sync::Arc;
 
 use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, OfflineWrite};
 use grapevine_model::{
@@ -210,8 +210,7 @@ impl OfflineOperation for Operation {
             let (mut cells, outcome) =
                 patch.decide(offline, context.own, edit.at_ms, (dot, region));
             let hidden = edit.hidden_values(context, || hidden_values(&lost_values(entity)));
-            let observed = LazyCell::new(|| edit.observed_writes(context));
-            complete_edit(entity, &mut cells, &hidden, &|dot| observed.covers(dot));
+            complete_edit(entity, &mut cells, &hidden, &edit.observed_writes(context));
             (cells, outcome)
         };
         match self {

@@ -16,7 +16,7 @@ use crate::{
 const NAMES: [&str; 8] = ["a", "a", "a.x", "a.y", "a.x.x", "a.y.y", "b", "c.x"];
 
 /// Returns `entity` with tombstones between its fields, so that it is large and shows the same.
-fn padded(entity: &Entity) -> Entity {
+pub(super) fn padded(entity: &Entity) -> Entity {
     let prefixes = [
         "+b", "/1:a1:z", "/1:b1:z", "/1:c1:z", "=a", "=b", "=c", "~b",
     ];
@@ -52,6 +52,10 @@ fn online_cells(map: &MapEdit<'_>, kind: u8, name: &str, now_ms: u64) -> Vec<Fie
     }
 }
 
+fn edit_id(number: u64) -> Uuid {
+    Uuid::from_u64_pair(0x8000, (1 << 63) + number)
+}
+
 /// Returns an edit of one client. Its `number` can repeat, which makes retries and duplicates.
 fn offline_edit(number: u64, kind: u8, name: &str, version: &EntityVersion) -> OfflineEdit {
     let read = |json| Patch::from_json(serde_json::from_value(json).expect("an object"));
@@ -65,9 +69,8 @@ fn offline_edit(number: u64, kind: u8, name: &str, version: &EntityVersion) -> O
         11..13 | 14..16 => map::offline_patch(patch(), Some(vec![])),
         _ => map::offline_patch(patch(), None),
     };
-    let id = Uuid::from_u64_pair(0x8000, (1 << 63) + number);
     let target = EntityId::new(Collection::Maps, "k").expect("a valid key");
-    let mut edit = OfflineEdit::without_version(id, target, 0, operation);
+    let mut edit = OfflineEdit::without_version(edit_id(number), target, 0, operation);
     edit.version = version.clone();
     edit
 }
@@ -189,7 +192,8 @@ proptest! {
                 }
                 8..21 => {
                     let version = versions.iter().nth_back(age).cloned().unwrap_or_default();
-                    let edit = offline_edit(now_ms / 2, kind, NAMES[name], &version);
+                    let mut edit = offline_edit(now_ms / 2, kind, NAMES[name], &version);
+                    edit.own_since = (age % 3 == 2).then(|| edit_id(name as u64));
                     let result = apply(&edit, large, vector, dot);
                     prop_assert_eq!(&result, &apply(&edit, small, vector, dot));
                     versions.push(result.2);
