@@ -7,7 +7,7 @@
 use core::fmt;
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Entity, LazyOrMap};
+use grapevine_crdt::raw::Entity;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ use super::right_template::escape;
 use crate::{
     Collection, EntityId, KeyPattern, Limit, Right, RightTemplate, Role,
     file::FILES_SEGMENT,
-    map::{Map, MapConflicts, has_conflicts},
+    map::{Map, MapConflicts},
     offline_edit::without_duplicates,
 };
 
@@ -232,10 +232,24 @@ impl FolderMembers {
     /// a conflict, because the write that hides it had not seen it.
     #[must_use]
     pub fn read(guard: &Entity, now_ms: u64) -> Self {
+        Self::read_some(guard, None, now_ms)
+    }
+
+    /// Returns the highest role of a user with these `names`. It decodes few other members.
+    #[must_use]
+    pub fn role_of(guard: &Entity, names: &[String], now_ms: u64) -> Option<MemberRole> {
+        Self::read_some(guard, Some(names), now_ms).highest_role(names)
+    }
+
+    /// With `names`, only the roles of these are right.
+    fn read_some(guard: &Entity, names: Option<&[String]>, now_ms: u64) -> Self {
         let guard = without_duplicates(Collection::Maps, guard);
-        let mut roles = Map::read(&guard, now_ms).map_or(Value::Null, |map| map.value_at(MEMBERS));
-        if roles.is_object() && has_conflicts(&guard) {
-            for name in hidden_revocations(&guard, now_ms) {
+        let Some(map) = Map::read(&guard, now_ms) else {
+            return Self(Value::Null);
+        };
+        let (mut roles, conflicts) = map.with_conflicts(MEMBERS, names);
+        if roles.is_object() {
+            for name in hidden_revocations(&conflicts) {
                 roles[name] = REVOKED.into();
             }
         }
@@ -249,8 +263,7 @@ impl FolderMembers {
     }
 
     /// Returns the highest role of a user with these `names`.
-    #[must_use]
-    pub fn role_of(&self, names: &[String]) -> Option<MemberRole> {
+    pub(crate) fn highest_role(&self, names: &[String]) -> Option<MemberRole> {
         names.iter().filter_map(|name| role(&self.0[name])).max()
     }
 
@@ -267,9 +280,7 @@ impl FolderMembers {
 }
 
 /// Returns the members whose revocation is a conflict, alone or in a whole field `members`.
-fn hidden_revocations(guard: &Entity, now_ms: u64) -> Vec<String> {
-    let map = LazyOrMap::new(guard, now_ms);
-    let conflicts = MapConflicts::from_view(&map.partial([MEMBERS]), now_ms);
+fn hidden_revocations(conflicts: &MapConflicts<'_>) -> Vec<String> {
     let mut names = Vec::new();
     for conflict in conflicts.iter().map(|lost| lost.describe()) {
         match (&conflict.members[..], conflict.lost.value) {

@@ -96,8 +96,8 @@ pub(crate) async fn check_shares(
 pub async fn check_shares_in(view: &DataView, caller: &Caller) -> Result<(), ServiceError> {
     for (folder, role) in &caller.shares.folders {
         let guard = read_guard(view, caller, folder).await?;
-        let members = FolderMembers::read(&guard, caller.clock.unix_ms());
-        if members.role_of(&caller.shares.names) < Some(*role) {
+        let now_ms = caller.clock.unix_ms();
+        if FolderMembers::role_of(&guard, &caller.shares.names, now_ms) < Some(*role) {
             let detail = format!("the share of {} has ended", folder.prefix);
             return Err(caller.audit().refuse(None, detail));
         }
@@ -127,7 +127,7 @@ pub(crate) async fn read_guard(
 /// Returns the role that a guard gives to `caller`.
 pub(crate) fn role_in(caller: &Caller, guard: &Entity) -> Option<MemberRole> {
     let names = caller.principal.possible_member()?.member_names();
-    FolderMembers::read(guard, caller.clock.unix_ms()).role_of(names)
+    FolderMembers::role_of(guard, names, caller.clock.unix_ms())
 }
 
 /// Fails on a leaf whose scope lacks the guard, because the guard would look absent there.

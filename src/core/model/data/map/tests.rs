@@ -1,4 +1,5 @@
 mod large;
+mod members;
 
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use proptest::{

@@ -275,10 +275,10 @@ impl<'a> StoredValue<'a> {
 /// Returns the value of a field. That of a number includes its increments.
 pub(super) fn field_value(map: &OrMapView<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
     let field = map.get(name, now_ms)?;
-    if !map.is_flat()
-        && !Tree::is_single_value(map, name, now_ms)
-        && let Some(object) = Tree::new(map, name, now_ms).object()
-    {
+    // A tree decodes only the selected members.
+    let needs_tree = map.selected_members(&name.into()).is_some()
+        || (!map.is_flat() && !Tree::is_single_value(map, name, now_ms));
+    if needs_tree && let Some(object) = Tree::new(map, name, now_ms).object() {
         return Some(FieldValue::Json(object));
     }
     let value = field

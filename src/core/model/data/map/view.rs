@@ -1,6 +1,6 @@
 //! Reads a map.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use grapevine_crdt::raw::{Dot, Entity, LazyOrMap, Timestamp};
 use serde_json::{Map as Object, Value};
@@ -54,6 +54,21 @@ impl<'a> Map<'a> {
         names.fold(field, |mut value, name| {
             value.get_mut(name).map_or(Value::Null, Value::take)
         })
+    }
+
+    /// Returns the value of a field, or null, and at least the conflicts in it. With `members`,
+    /// both are right only for these members of the field, and few others are read.
+    pub(crate) fn with_conflicts(
+        &self,
+        name: &str,
+        members: Option<&[String]>,
+    ) -> (Value, MapConflicts<'a>) {
+        let map = match members {
+            Some(members) => Cow::Owned(self.state.members(name, members)),
+            None => self.state.partial([name]),
+        };
+        let value = field_value(&map, name, self.now_ms).map_or_default(FieldValue::into_json);
+        (value, MapConflicts::from_view(&map, self.now_ms))
     }
 
     /// Returns the fields, sorted by name.
