@@ -230,6 +230,7 @@ export interface Schemas {
   MergeResults: MergeResults;
   Message: Message;
   MessageBody: MessageBody;
+  MetadataBody: MetadataBody;
   MetadataItem: MetadataItem;
   NameParts: NameParts;
   Namesakes: Namesakes;
@@ -2331,6 +2332,10 @@ export interface MapPage {
    */
   items: MapEntry[];
   /**
+   * With `keys=true`, the keys of this page.
+   */
+  keys?: string[];
+  /**
    * The `cursor` of the next page; null on the last page.
    */
   next: string | null;
@@ -2674,6 +2679,17 @@ export interface MessageBody {
    * `base64` if `body` has the bytes of the message in this encoding.
    */
   encoding?: string | null;
+}
+/**
+ * The items to load.
+ */
+export interface MetadataBody {
+  /**
+   * They are written in their order.
+   *
+   * @maxItems 1000
+   */
+  items: MetadataItem[];
 }
 /**
  * The state of an entity beside its value.
@@ -3656,7 +3672,7 @@ export interface SetChange {
   size: number;
 }
 /**
- * A set, without its members.
+ * A set.
  */
 export interface SetEntry {
   /**
@@ -3667,6 +3683,10 @@ export interface SetEntry {
    * The key.
    */
   key: string;
+  /**
+   * All members, if the list has values and this set is small.
+   */
+  members?: unknown[];
   /**
    * The number of members.
    */
@@ -3881,6 +3901,10 @@ export interface TopicSettings {
    * The name of the topic.
    */
   key: string;
+  /**
+   * All messages, oldest first, if the list has values and this topic is small.
+   */
+  messages?: Message[];
   /**
    * The maximum number of messages that the topic keeps; null for the limit of the node. By
    * default, a node has none.
