@@ -9,6 +9,7 @@ use grapevine_data::{
 };
 use grapevine_model::{Collection, EntityId};
 use grapevine_requests::{LocalNode, Reads, Session, Sessions, Writes};
+use grapevine_store::Listed;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// Reads and writes the data of users for the jobs of admins. Cheap to clone.
@@ -58,21 +59,23 @@ impl Job<'_> {
     }
 
     /// Returns the results of `select` for one page, and moves `request` to the next page. Its
-    /// `after` is `None` at the end.
+    /// `after` is `None` at the end. Deleted entities count too: one can still name a file.
     pub(crate) async fn page<T: Serialize + DeserializeOwned + 'static>(
         &self,
         collection: Collection,
         request: &mut PageRequest,
         select: impl Fn(&EntityId, &Entity) -> Option<T> + Send + 'static,
     ) -> Result<Vec<T>, ServiceError> {
-        let page = self
-            .reader()
-            .await?
-            .list(collection, request.clone(), move |_, id, entity| {
+        let page = self.reader().await?.list_only(
+            Listed::Stored,
+            collection,
+            request.clone(),
+            move |_, id, entity| {
                 select(id, entity)
                     .map(|item| cbor::to_vec(&item))
                     .transpose()
-            });
+            },
+        );
         let page = self.jobs.local.unless_closing(page).await??;
         request.after = page.next;
         page.items.iter().map(|item| cbor::decode(item)).collect()
