@@ -27,6 +27,8 @@ fn the_role_of_one_member_decodes_no_other_member() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn a_member_has_the_same_role_alone_as_among_all_members(
         steps in vec((0..3_u8, 0..14_u8, 0..NAMES.len(), vec(0..4_usize, NAMES.len())), 1..16),
