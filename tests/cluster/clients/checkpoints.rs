@@ -201,11 +201,7 @@ async fn a_position_stays_exact_when_more_writes_of_an_ended_incarnation_arrive(
     assert_eq!(changes(ann, Some(&position)).await.0, ["late"]);
 
     let preimages = || {
-        let listing = Listing {
-            collection: Collection::Checkpoints,
-            prefix: Checkpoint::PREIMAGE_KEYS[0],
-            after: None,
-        };
+        let listing = Listing::new(Collection::Checkpoints, Checkpoint::PREIMAGE_KEYS[0], None);
         let mut count = 0;
         list_entities(&*ann.store().snapshot(), &listing, &mut |_, entity| {
             count += usize::from(Checkpoint::read(&entity).is_some());

@@ -170,10 +170,11 @@ impl ChangeReads {
             MAX_FILTERED_READS
         };
         // Any other reading must name the maps that have left the filter, or are deleted.
-        let needs_only_matches = is_first_reading(since.as_ref()) && !renderer.lists_left;
-        let filters = needs_only_matches
-            .then(|| renderer.filter.fields.clone())
-            .unwrap_or_default();
+        let filters = if is_first_reading(since.as_ref()) && !renderer.lists_left {
+            renderer.filter.fields.clone()
+        } else {
+            Vec::new()
+        };
         let mut items = Vec::new();
         let start = since;
         let mut rest = budget;

@@ -361,11 +361,7 @@ fn large_rows_are_listed_in_order() {
     let (_, changes) = write_batch.finish(1);
     rows.apply(changes.rows);
     let mut listed = Vec::new();
-    let listing = Listing {
-        collection: Collection::Kv,
-        prefix: "",
-        after: None,
-    };
+    let listing = Listing::new(Collection::Kv, "", None);
     let read = list_entities(&rows, &listing, &mut |id, entity: Entity| {
         let bytes = entity.cells().find_map(|(_, cell)| cell.bytes());
         assert_eq!(bytes.map(<[u8]>::len), Some(size(listed.len())));

@@ -194,11 +194,7 @@ async fn large_values_take_the_space_that_they_need() -> TestResult {
     // A list that ends after the first one finds all of them.
     let store = open(options(directory.path()))?;
     assert_eq!(get(&store.snapshot(), "k5").as_ref(), Some(&value));
-    let listing = Listing {
-        collection: Collection::Kv,
-        prefix: "",
-        after: None,
-    };
+    let listing = Listing::new(Collection::Kv, "", None);
     let mut ids = Vec::new();
     store.snapshot().list(&listing, &mut |id, entity| {
         assert!(entity.cells().all(|(_, cell)| cell.bytes() == Some(&value)));

@@ -82,11 +82,7 @@ async fn assert_refused(store: &Store) -> TestResult {
         written,
         Err(WriteError::Store(StoreError::NotReplica(_)))
     ));
-    let listing = Listing {
-        collection: Collection::Kv,
-        prefix: "{a}",
-        after: None,
-    };
+    let listing = Listing::new(Collection::Kv, "{a}", None);
     let mut listed = 0;
     snapshot.list(&listing, &mut |_, _| {
         listed += 1;

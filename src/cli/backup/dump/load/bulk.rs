@@ -131,7 +131,7 @@ impl Requests {
                 }
             }
             Write::Set(members) => {
-                add_write("sets", "patch", json!({ "patch": { "add": members } }))
+                add_write("sets", "patch", json!({ "patch": { "add": members } }));
             }
             Write::Topic {
                 retain_count,
