@@ -61,8 +61,8 @@ pub fn sample_items<T>(mut items: Vec<T>, count: usize) -> Vec<T> {
     items
 }
 
-/// Returns the members with these `ranks` in the order of the keys; `None` if too many removed ones
-/// come before them.
+/// Returns the members with these `ranks` in the order of the keys; `None` as soon as the removed
+/// ones show that the set has more than [`MAX_UNIFORM_ROWS`].
 fn members_at(
     rows: &impl Rows,
     (set, state): (&SetKey, &SetState),
@@ -70,18 +70,19 @@ fn members_at(
 ) -> Result<Option<Vec<EntityId>>, StoreError> {
     let mut members = Vec::new();
     let mut rank = 0;
-    let mut scanned = 0;
+    let mut min_rows = state.size();
+    let is_large = |rows| rows > MAX_UNIFORM_ROWS as u64;
     let mut result = Ok(());
     list_members(rows, set, None, &mut |id, row| {
-        scanned += 1;
         let flow = is_member(Some(state), row).map(|is_member| {
             members.extend((is_member && ranks.remove(&rank)).then_some(id));
             rank += usize::from(is_member);
-            break_if(ranks.is_empty() || scanned > MAX_UNIFORM_ROWS)
+            min_rows += u64::from(!is_member);
+            break_if(ranks.is_empty() || is_large(min_rows))
         });
         break_on_error(flow, &mut result)
     })?;
-    result.map(|()| (scanned <= MAX_UNIFORM_ROWS).then_some(members))
+    result.map(|()| (!is_large(min_rows)).then_some(members))
 }
 
 /// Returns a key near a random row. It chooses one character after the other, among those that the
