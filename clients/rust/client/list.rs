@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The number of items per page: the most that a node allows.
-const PAGE_ITEMS: u32 = 1_000;
+pub(crate) const PAGE_ITEMS: u32 = 1_000;
 
 /// A list that fetches its pages as they are needed.
 #[derive(Debug)]

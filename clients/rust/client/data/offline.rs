@@ -9,6 +9,7 @@ use crate::{
     client::Client,
     connection::{body::Payload, call::Call},
     error::{ClientError, Result},
+    list::PAGE_ITEMS,
 };
 
 /// Turns the writes of a [batch](Client::batch) into edits that a node stores together, or not at
@@ -95,7 +96,8 @@ impl Client {
             .optional("collection", query.collection.as_deref().or(filtered))
             .parameter("prefix", &query.prefix)
             .optional("where", query.filter.as_ref())
-            .optional("since", since);
+            .optional("since", since)
+            .parameter("limit", PAGE_ITEMS);
         self.send(call).await?.json()
     }
 }

@@ -18,7 +18,7 @@ from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
 from .feed import AsyncFeed
 from .files import Files
 from .lease import AsyncLease, hold
-from .transport import MINIMAL, Json, Transport
+from .transport import MAX_PAGE_ITEMS, MINIMAL, Json, Transport
 
 
 def _change_params(
@@ -162,7 +162,7 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
         params = _change_params(collection, prefix, where, since)
         while True:
             page = await self._transport.json("GET", "/v1/changes", params=params)
-            params["since"] = page["next"]
+            params |= {"since": page["next"], "limit": str(MAX_PAGE_ITEMS)}
             yield page
             if params["since"] is None:
                 return

@@ -23,7 +23,7 @@ _ROUND_PAUSES_S = (0, 0.2, 1)
 # The limit for all pauses of a request while a node responds with 429.
 _MAX_THROTTLE_S = 60
 # The maximum that a node allows. It also ends a page of large items at 8 MiB.
-_MAX_PAGE_ITEMS = 1000
+MAX_PAGE_ITEMS = 1000
 # The lease and the write concern of a client do not apply to these paths.
 _SYSTEM_PATHS = ("/v1/admin", "/v1/bundle", "/v1/cluster", "/v1/leases", "/v1/tickets", "/v1/token")
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -153,4 +153,4 @@ class Transport:
                 yield item
             if page["next"] is None:
                 return
-            params |= {"cursor": page["next"], "limit": str(_MAX_PAGE_ITEMS)}
+            params |= {"cursor": page["next"], "limit": str(MAX_PAGE_ITEMS)}

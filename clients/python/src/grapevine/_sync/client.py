@@ -19,7 +19,7 @@ from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
 from .feed import Feed
 from .files import Files
 from .lease import Lease, hold
-from .transport import MINIMAL, Json, Transport
+from .transport import MAX_PAGE_ITEMS, MINIMAL, Json, Transport
 
 
 def _change_params(
@@ -163,7 +163,7 @@ class Client(AbstractContextManager["Client"]):
         params = _change_params(collection, prefix, where, since)
         while True:
             page = self._transport.json("GET", "/v1/changes", params=params)
-            params["since"] = page["next"]
+            params |= {"since": page["next"], "limit": str(MAX_PAGE_ITEMS)}
             yield page
             if params["since"] is None:
                 return
