@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_model::{Collection, EntityId, KeyRanges, Limit, map::FieldFilter};
+use grapevine_model::{EntityId, FieldIndex, KeyRanges, Limit, map::FieldFilter};
 
 use crate::{DeltaBudget, Snapshot, StoreError, break_if};
 
@@ -54,7 +54,7 @@ impl<'a> Selection<'a> {
                     continue;
                 };
                 let is_allowed =
-                    |range: &Limit| range.allows_prefix(Collection::Maps, index.folder());
+                    |range: &Limit| range.allows_prefix(FieldIndex::COLLECTION, index.folder());
                 let may_read_all = ranges.as_slice().iter().any(is_allowed);
                 let mut keys = BTreeSet::new();
                 let mut rows = 0;
@@ -76,16 +76,16 @@ impl<'a> Selection<'a> {
     pub(super) fn excludes(&self, id: &EntityId) -> bool {
         let key = id.key();
         let mut candidates = self.candidates.iter();
-        id.collection() == Collection::Maps
+        id.collection() == FieldIndex::COLLECTION
             && candidates.any(|(prefix, keys)| key.starts_with(prefix) && !keys.contains(key))
     }
 }
 
 /// Returns the prefix of the maps that are both in `range` and under `prefix`, if they can be many.
 fn shared_prefix<'a>(range: &'a Limit, prefix: &'a str) -> Option<&'a str> {
-    if range.allows_prefix(Collection::Maps, prefix) {
+    if range.allows_prefix(FieldIndex::COLLECTION, prefix) {
         return Some(prefix);
     }
-    let is_below = range.collection == Collection::Maps && range.prefix.starts_with(prefix);
+    let is_below = range.collection == FieldIndex::COLLECTION && range.prefix.starts_with(prefix);
     (is_below && !range.is_exact).then_some(&range.prefix)
 }
