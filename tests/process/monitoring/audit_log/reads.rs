@@ -196,7 +196,7 @@ async fn the_exports_of_a_token_that_only_reads_are_logged_with_its_id() {
     let dumped = [
         "list kv * 2",
         "list maps * 1",
-        "list sets s 2",
+        "list sets * 1",
         "list counters * 1",
     ];
     for (arguments, expected) in [
