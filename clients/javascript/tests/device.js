@@ -74,8 +74,9 @@ export async function refusals(copy) {
  * @param {LocalCopy} copy
  * @param {() => Promise<unknown>} run
  * @param {("read" | "write")[]} kinds The transactions that count.
+ * @param {() => boolean} isCounted Is asked when a transaction begins.
  */
-export async function countReads(copy, run, counted = ["entities"], kinds = ["read"]) {
+export async function countReads(copy, run, counted = ["entities"], kinds = ["read"], isCounted = () => true) {
   const { database } = await copy.session.ready;
   const { read, write } = database;
   let count = 0;
@@ -93,8 +94,10 @@ export async function countReads(copy, run, counted = ["entities"], kinds = ["re
     return all;
   };
   for (const kind of kinds)
-    database[kind] = (names, transaction, ...rest) =>
-      ({ read, write })[kind].call(database, names, (tables) => transaction(withCounts(tables)), ...rest);
+    database[kind] = (names, transaction, ...rest) => {
+      const wrap = isCounted() ? withCounts : (/** @type {any} */ tables) => tables;
+      return { read, write }[kind].call(database, names, (tables) => transaction(wrap(tables)), ...rest);
+    };
   await run().finally(() => Object.assign(database, { read, write }));
   return count;
 }

@@ -1,5 +1,6 @@
 // A page equals a part of the plainly sorted records, and reads about as many rows as it has.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
 import { Cluster, until } from "./cluster.js";
@@ -208,14 +209,18 @@ test("a page by ids, and the list of kept work, do not read all unsent edits", a
       [1_001, 1_098].map((id) => batch.edit({ collection: "maps", op: "patch", key: prefix + id, patch: { n } })),
     );
   await assert.rejects(copy.sync());
-  const editsRead = (run) => countReads(copy, run, ["edits"]);
+  // The copy tries to send its edits meanwhile, and those reads must not count.
+  const caller = new AsyncLocalStorage();
+  const isCaller = () => caller.getStore() === true;
+  const editsRead = (run) => countReads(copy, () => caller.run(true, run), ["edits"], ["read"], isCaller);
   for (const descending of [false, true]) {
     const list = async () =>
       assert.deepEqual(
         (await records.list({ descending, limit: 3 })).map(({ n }) => n),
         [0, 3, descending ? 1_097 : 1_002],
       );
-    assert.ok((await editsRead(list)) < 40);
+    const count = await editsRead(list);
+    assert.ok(count > 0 && count < 40, `${count} edits were read`);
   }
   assert.ok((await editsRead(async () => (await copy.session.ready).keptChanges())) < 40);
 });
