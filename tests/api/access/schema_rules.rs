@@ -409,3 +409,64 @@ async fn edits_that_arrive_before_their_record_are_judged_and_protected() {
     assert_eq!(entry["fields"]["creator"], "bob");
     assert_eq!(entry["conflicts"], 0);
 }
+
+#[tokio::test]
+async fn a_large_record_is_judged_and_stamped_like_a_small_one() {
+    let (node, tokens) = start(&TestCluster::new()).await;
+    let [office, ann, bob] = actors(&node, &tokens);
+    let mut schema = json!({
+        "required": ["status"],
+        "additionalProperties": {"type": "integer"},
+        "properties": {
+            "status": {"enum": ["open", "done"]},
+            "site": {"required": ["floor"], "properties": {"floor": {"type": "integer"}}},
+            "approved": {"readOnly": true},
+            "editor": {"x-stamp": "editor"},
+        },
+    });
+    office
+        .call("PUT", "/v1/schemas/note", schema.clone(), 204)
+        .await;
+    for (key, size) in [("note1", 1), ("note2", 300)] {
+        let path = format!("/v1/maps/{key}");
+        let mut record: Value = (0..size).map(|number| (format!("f{number}"), 1)).collect();
+        record["status"] = json!("open");
+        ann.call("PUT", &path, record, 201).await;
+        for (actor, patch, error, editor) in [
+            (bob, json!({"f0": "one"}), Some("/f0"), "ann"),
+            (bob, json!({"status": null}), Some("/status"), "ann"),
+            (
+                bob,
+                json!({"site": {"room": 1}}),
+                Some("/site/floor"),
+                "ann",
+            ),
+            (bob, json!({"approved": true}), Some("/approved"), "ann"),
+            (bob, json!({"site": {"floor": 1}}), None, "bob"),
+            (ann, json!({"site": {"room": 1}, "new": 2}), None, "ann"),
+            (bob, json!({"new": null}), None, "bob"),
+        ] {
+            let version = actor.entry(key).await["version"].take();
+            let edits = json!([{"op": "patch", "patch": patch, "version": version}]);
+            let result = actor.merge(key, 0, edits).await;
+            let status = if error.is_some() {
+                "rejected"
+            } else {
+                "applied"
+            };
+            assert_eq!(result["status"], status, "{key} {patch}: {result}");
+            if error.is_some() {
+                let problem = actor.call("PATCH", &path, patch, 422).await;
+                assert_eq!(problem["errors"][0]["path"].as_str(), error, "{key}");
+            }
+            assert_eq!(actor.get(&path).await["editor"], editor, "{key}");
+        }
+    }
+    // This rule needs the fields that the write does not name.
+    schema["maxProperties"] = json!(303);
+    office.call("PUT", "/v1/schemas/note", schema, 204).await;
+    ann.call("PATCH", "/v1/maps/note2", json!({"more": 1}), 422)
+        .await;
+    ann.call("PATCH", NOTE, json!({"more": 1}), 200).await;
+    node.shutdown().await;
+}

@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, FolderMembers, SharedFolders, Usage, counts_for};
 use grapevine_store::{BatchWriter, UsageMeter};
 use grapevine_util::mutex::lock;
@@ -32,15 +33,22 @@ impl MemberChange {
     /// Compares the guards of one write. A transaction is no revocation, because it can write
     /// much else.
     pub(crate) fn new(
-        before: &[FolderMembers],
-        after: &[FolderMembers],
+        before: &[Entity],
+        after: &[Entity],
         is_transaction: bool,
+        now_ms: u64,
     ) -> Self {
-        let guards = || before.iter().zip(after);
-        if guards().any(|(before, after)| after.above(before).next().is_some()) {
+        let read = |(before, after)| FolderMembers::read_change(before, after, now_ms);
+        let guards: Vec<_> = before.iter().zip(after).map(read).collect();
+        if guards
+            .iter()
+            .any(|[before, after]| after.above(before).next().is_some())
+        {
             return Self::Promotion;
         }
-        let lowered = guards().flat_map(|(before, after)| before.above(after));
+        let lowered = guards
+            .iter()
+            .flat_map(|[before, after]| before.above(after));
         let bytes: usize = lowered.map(|name| name.len() + MAX_REVOCATION_BYTES).sum();
         match i64::try_from(bytes) {
             Ok(max_bytes @ 1..) if !is_transaction => Self::Revocation { max_bytes },

@@ -132,13 +132,6 @@ impl RecordSchemas {
         key: &str,
         record: &Value,
     ) -> Result<Vec<SchemaError>, ServiceError> {
-        let schemas = self.matching(key)?;
-        let mut errors: Vec<_> = schemas
-            .iter()
-            .flat_map(|schema| schema.errors(record))
-            .collect();
-        errors.sort();
-        errors.dedup();
-        Ok(errors)
+        Ok(CompiledSchema::errors_by_all(&self.matching(key)?, record))
     }
 }

@@ -11,6 +11,23 @@ use super::{cost, errors, keywords};
 
 /// The library needs a URL for each schema.
 const BASE_URL: &str = "schema:/record";
+/// The keywords that judge each field of a record alone, or nothing. Our own ones do too.
+const SINGLE_FIELD_KEYWORDS: [&str; 14] = [
+    "type",
+    "properties",
+    "patternProperties",
+    "additionalProperties",
+    "propertyNames",
+    "required",
+    "$schema",
+    "$id",
+    "$defs",
+    "definitions",
+    "$comment",
+    "title",
+    "description",
+    "examples",
+];
 
 /// A valid schema with its validator.
 pub struct CompiledSchema {
@@ -45,6 +62,27 @@ impl CompiledSchema {
             validator,
             root,
         })
+    }
+
+    /// Returns the fields that each record needs, if this schema judges each field alone. A part of
+    /// a record with these fields then has exactly the errors of its own fields.
+    pub(super) fn required_fields(&self) -> Option<impl Iterator<Item = &str>> {
+        let mut keywords = self.json.as_object()?.keys();
+        let required = self.json["required"].as_array().into_iter().flatten();
+        keywords
+            .all(|keyword| keyword.starts_with("x-") || SINGLE_FIELD_KEYWORDS.contains(&&**keyword))
+            .then(|| required.filter_map(Value::as_str))
+    }
+
+    /// Returns the errors of `record` by all `schemas`, sorted.
+    pub(super) fn errors_by_all(schemas: &[&Self], record: &Value) -> Vec<SchemaError> {
+        let mut errors: Vec<_> = schemas
+            .iter()
+            .flat_map(|schema| schema.errors(record))
+            .collect();
+        errors.sort();
+        errors.dedup();
+        errors
     }
 
     /// Returns the errors of `record`, sorted. An absent read-only field counts as its default.

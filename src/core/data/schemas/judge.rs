@@ -11,17 +11,17 @@ use std::{
 };
 
 use grapevine_api::SchemaError;
-use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, OrMapWrite};
+use grapevine_crdt::raw::{Entity, FieldCell, LazyOrMap, OrMapView, OrMapWrite};
 use grapevine_model::{
     Collection, EntityId, EntityVersion, Grant, Mutation, SharedFolders, Stamp,
-    map::{FieldValue, Map, MapEdit, ProposedRecord, pointer},
+    map::{Excerpt, FieldValue, Map, MapEdit, ProposedRecord, pointer},
     member_errors,
 };
 use grapevine_store::Edit;
 use serde_json::Value;
 
 use super::errors::is_incomplete;
-use crate::{MAX_REPORTED_ERRORS, RecordSchemas, ServiceError, author};
+use crate::{CompiledSchema, MAX_REPORTED_ERRORS, RecordSchemas, ServiceError, author};
 
 /// The stamp of a write without an access token.
 const ANONYMOUS: &str = "anonymous";
@@ -42,8 +42,7 @@ pub struct RecordJudge<'a> {
 
 #[derive(Debug)]
 struct Rules<'a> {
-    schemas: &'a RecordSchemas,
-    key: &'a str,
+    schemas: Vec<&'a CompiledSchema>,
     now_ms: u64,
     author: String,
     stamps: BTreeMap<&'a str, Stamp>,
@@ -89,8 +88,7 @@ impl<'a> RecordJudge<'a> {
             return Ok(Self { rules: None, guard });
         }
         let mut rules = Rules {
-            schemas,
-            key: id.key(),
+            schemas: schemas.matching(id.key())?,
             now_ms,
             author: grant.map_or_else(|| ANONYMOUS.to_owned(), author),
             stamps: BTreeMap::new(),
@@ -99,7 +97,7 @@ impl<'a> RecordJudge<'a> {
             is_immutable: false,
             defaults: Vec::new(),
         };
-        for schema in schemas.matching(id.key())? {
+        for &schema in &rules.schemas {
             let definition = &schema.definition;
             for (name, stamp) in &definition.stamps {
                 rules.stamps.insert(name, *stamp);
@@ -159,10 +157,10 @@ impl<'a> RecordJudge<'a> {
         entity: &Entity,
         mut deferred: BTreeSet<SchemaError>,
     ) -> Result<(), ServiceError> {
-        let Some(rules) = &self.rules else {
+        let Some(rules) = self.rules.as_ref().filter(|_| !deferred.is_empty()) else {
             return Ok(());
         };
-        let current = rules.errors(rules.visible(entity).as_ref())?;
+        let current = rules.errors(rules.visible(entity, &Excerpt::Whole).as_ref());
         if !is_incomplete(&current) {
             deferred = &deferred & &BTreeSet::from_iter(current);
         }
@@ -203,7 +201,8 @@ impl<'a> RecordJudge<'a> {
         let Some(rules) = self.rules.as_ref().filter(|_| !cells.is_empty()) else {
             return Ok(cells);
         };
-        let write = JudgedWrite::new(rules, edit, &cells, offline);
+        let requested = cells.after(edit.entity).clone();
+        let write = JudgedWrite::new(rules, edit, &cells, &requested, offline);
         write.check_protection(&cells)?;
         let mut errors = write.reserved_errors(&cells);
         if rules.is_immutable && errors.is_empty() && !write.is_plain_creation(&cells) {
@@ -211,7 +210,9 @@ impl<'a> RecordJudge<'a> {
             cells.cells_mut().retain(|cell| cell.field.is_edit_marker());
             return is_repeat.then_some(cells).ok_or_else(immutable);
         }
-        if !rules.reserved.is_empty() {
+        if rules.reserved.is_empty() {
+            errors.extend(write.value_errors(write.after.as_ref()));
+        } else {
             // Most writes name no reserved field, and so keep their merged entity.
             let mut allowed = cells.to_vec();
             OrMapWrite::omit_fields(&mut allowed, &rules.reserved);
@@ -221,8 +222,9 @@ impl<'a> RecordJudge<'a> {
             for stamp in write.stamp_cells(&cells) {
                 cells.push(stamp);
             }
+            let result = Map::read(cells.after(edit.entity), rules.now_ms);
+            errors.extend(write.value_errors(result.as_ref()));
         }
-        errors.extend(write.value_errors(cells.after(edit.entity))?);
         if errors.is_empty() {
             Ok(cells)
         } else {
@@ -236,12 +238,27 @@ impl Rules<'_> {
         self.reserved.iter().any(|field| field == name)
     }
 
-    fn errors(&self, record: Option<&Value>) -> Result<Vec<SchemaError>, ServiceError> {
-        record.map_or(Ok(Vec::new()), |json| self.schemas.errors(self.key, json))
+    fn errors(&self, record: Option<&Value>) -> Vec<SchemaError> {
+        record.map_or_default(|json| CompiledSchema::errors_by_all(&self.schemas, json))
     }
 
-    fn visible(&self, entity: &Entity) -> Option<Value> {
-        Map::read(entity, self.now_ms).map(|map| map.to_json().into())
+    fn visible(&self, entity: &Entity, excerpt: &Excerpt) -> Option<Value> {
+        Map::read(entity, self.now_ms).map(|map| map.excerpt(excerpt))
+    }
+
+    /// Returns the part of the record `before` that decides whether `cells` obey the rules.
+    fn excerpt(&self, before: &Entity, cells: &[FieldCell]) -> Excerpt {
+        // A repeated creation of an immutable record is compared with all its fields.
+        if !before.is_large() || self.is_immutable {
+            return Excerpt::Whole;
+        }
+        let required = self.schemas.iter().map(|schema| schema.required_fields());
+        let Some(required) = required.collect::<Option<Vec<_>>>() else {
+            return Excerpt::Whole;
+        };
+        let reserved = self.reserved.iter().map(String::as_str);
+        let others = required.into_iter().flatten().chain(reserved);
+        Excerpt::from_fields(before, cells, others, self.now_ms)
     }
 }
 
@@ -252,7 +269,10 @@ struct JudgedWrite<'a> {
     offline: Option<OfflineFacts<'a>>,
     before: Option<Map<'a>>,
     /// The entity with the cells of the client, before the judge changes them.
-    requested: Entity,
+    requested: &'a Entity,
+    after: Option<Map<'a>>,
+    /// The fields that the judge reads.
+    excerpt: Excerpt,
     /// Only a write with errors, hidden values or reserved fields needs it.
     proposed: OnceCell<ProposedRecord>,
     /// True if the record has a visible field afterwards, apart from the stamps.
@@ -263,13 +283,18 @@ impl<'a> JudgedWrite<'a> {
     fn new(
         rules: &'a Rules<'a>,
         edit: &'a Edit<'a>,
-        cells: &Mutation,
+        cells: &[FieldCell],
+        requested: &'a Entity,
         offline: Option<OfflineFacts<'a>>,
     ) -> Self {
-        let requested = cells.after(edit.entity).clone();
-        let remains = Map::read(&requested, rules.now_ms).is_some_and(|map| {
-            map.fields()
-                .any(|(name, _)| !rules.stamps.contains_key(name))
+        let after = Map::read(requested, rules.now_ms);
+        let remains = after.as_ref().is_some_and(|map| {
+            let is_data = |name: &str| !rules.stamps.contains_key(name);
+            let mut written = cells.iter().filter_map(|cell| cell.field.map_field());
+            // The first two spare a large map the list of all its fields.
+            rules.stamps.is_empty()
+                || written.any(|name| is_data(name) && map.get(name).is_some())
+                || map.fields().any(|(name, _)| is_data(name))
         });
         Self {
             rules,
@@ -277,14 +302,22 @@ impl<'a> JudgedWrite<'a> {
             offline,
             before: Map::read(edit.entity, rules.now_ms),
             requested,
+            after,
+            excerpt: rules.excerpt(edit.entity, cells),
             proposed: OnceCell::new(),
             remains,
         }
     }
 
     fn proposed(&self) -> &ProposedRecord {
-        self.proposed
-            .get_or_init(|| ProposedRecord::new(&self.requested, self.edit.dot, self.rules.now_ms))
+        self.proposed.get_or_init(|| {
+            ProposedRecord::new(
+                self.requested,
+                self.edit.dot,
+                &self.excerpt,
+                self.rules.now_ms,
+            )
+        })
     }
 
     /// Refuses a deletion or a lifetime, which could hide a value that has not arrived yet.
@@ -351,7 +384,10 @@ impl<'a> JudgedWrite<'a> {
             }
             record
         };
-        let before = self.rules.visible(self.edit.entity).map(user_fields);
+        let before = self
+            .rules
+            .visible(self.edit.entity, &self.excerpt)
+            .map(user_fields);
         !self.proposed().fields.is_empty()
             && before == Some(user_fields(self.proposed().json.clone()))
     }
@@ -401,8 +437,8 @@ impl<'a> JudgedWrite<'a> {
     /// Returns false if the cells of the field `name` only repeat its value, or its absence.
     fn changes(&self, name: &str) -> bool {
         if !self.proposed().fields.contains(name) {
-            let map = OrMapView::new(self.edit.entity);
-            return map.get(name, self.rules.now_ms).is_some();
+            let map = LazyOrMap::new(self.edit.entity, self.rules.now_ms);
+            return map.partial([name]).get(name, self.rules.now_ms).is_some();
         }
         let current = self.before.as_ref().and_then(|map| map.get(name));
         current.is_none_or(|value| !is_same(&value.to_json(), &self.proposed().json[name]))
@@ -424,7 +460,8 @@ impl<'a> JudgedWrite<'a> {
     fn stamp_cells(&self, cells: &Mutation) -> Vec<FieldCell> {
         let Self { rules, edit, .. } = *self;
         let after = cells.after(edit.entity);
-        let map = OrMapView::new(after);
+        let state = LazyOrMap::new(after, rules.now_ms);
+        let map = self.excerpt.view(&state);
         let has_values = || {
             !self
                 .proposed()
@@ -445,10 +482,10 @@ impl<'a> JudgedWrite<'a> {
         // changes.
         let is_edited = || match self.offline {
             Some(_) => {
-                let before = Map::read(edit.entity, rules.now_ms);
                 let after = Map::read(after, rules.now_ms);
-                let before = before.iter().flat_map(Map::fields);
-                expires_early || !before.eq(after.iter().flat_map(Map::fields))
+                let before = (self.before.iter()).flat_map(|map| map.fields_in(&self.excerpt));
+                expires_early
+                    || !before.eq(after.iter().flat_map(|map| map.fields_in(&self.excerpt)))
             }
             None => cells.iter().any(|cell| cell.field.map_field().is_some()),
         };
@@ -476,15 +513,16 @@ impl<'a> JudgedWrite<'a> {
 
     /// Returns the errors that the write adds, and those in the values of the client. Other errors
     /// do not refuse it, so a client can correct an invalid record field by field. `result` is the
-    /// entity as it would be stored.
-    fn value_errors(&self, result: &Entity) -> Result<Vec<SchemaError>, ServiceError> {
-        let rules = self.rules;
-        let map = Map::read(result, rules.now_ms);
-        let after = map.as_ref().map(|map| Value::from(map.to_json()));
-        let mut new_errors = rules.errors(after.as_ref())?;
+    /// map as it would be stored.
+    fn value_errors(&self, result: Option<&Map<'_>>) -> Vec<SchemaError> {
+        let Self { rules, excerpt, .. } = self;
+        let after = result.map(|map| map.excerpt(excerpt));
+        let mut new_errors = rules.errors(after.as_ref());
         // The usual write gives a valid record, which has each sent value as it was sent.
-        if new_errors.is_empty() && map.is_some_and(|map| map.shows_plainly(self.edit.dot)) {
-            return Ok(new_errors);
+        if new_errors.is_empty()
+            && result.is_some_and(|map| map.shows_plainly(self.edit.dot, excerpt))
+        {
+            return new_errors;
         }
         let errors_after_write: BTreeSet<_> = new_errors.iter().cloned().collect();
         // A sent value can be hidden, for example by a later write. It may become visible later, so
@@ -505,7 +543,7 @@ impl<'a> JudgedWrite<'a> {
         let mut errors_in_sent_values = if sends_no_values || after.as_ref() == Some(&proposed) {
             new_errors.clone()
         } else {
-            rules.errors(Some(&proposed))?
+            rules.errors(Some(&proposed))
         };
         // The client is responsible only for the paths that it sets or removes. An incomplete list
         // may lack some errors, so it is not filtered, and the write is refused.
@@ -523,7 +561,8 @@ impl<'a> JudgedWrite<'a> {
             });
         }
         if !new_errors.is_empty() && !is_incomplete(&new_errors) {
-            let old = BTreeSet::from_iter(rules.errors(rules.visible(self.edit.entity).as_ref())?);
+            let before = rules.visible(self.edit.entity, excerpt);
+            let old = BTreeSet::from_iter(rules.errors(before.as_ref()));
             new_errors.retain(|error| !old.contains(error));
         }
         let is_complete = !is_incomplete(&new_errors) && !is_incomplete(&errors_in_sent_values);
@@ -536,7 +575,7 @@ impl<'a> JudgedWrite<'a> {
                 .borrow_mut()
                 .extend(new_errors.extract_if(.., |error| errors_after_write.contains(error)));
         }
-        Ok(new_errors)
+        new_errors
     }
 }
 

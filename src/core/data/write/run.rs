@@ -156,7 +156,7 @@ impl Write {
         let guards = guards.unwrap_or_default();
         let outcome: Outcome = batch.atomically(|batch| {
             let mut writer = CommandWriter::new(batch.reborrow(), request, fence);
-            let members_before = writer.read_members(&guards)?;
+            let before = writer.read_guards(&guards)?;
             let reply = run_command(
                 self.command,
                 &self.id,
@@ -169,8 +169,8 @@ impl Write {
                 check()?;
             }
             let mut reply = reply?;
-            let members_after = writer.read_members(&guards)?;
-            let members = MemberChange::new(&members_before, &members_after, is_transaction);
+            let after = writer.read_guards(&guards)?;
+            let members = MemberChange::new(&before, &after, is_transaction, request.now_ms);
             writer.check_quotas(edit_target, members)?;
             if writer.is_replay {
                 reply = Reply::Replayed(Box::new(reply));

@@ -10,8 +10,7 @@ use grapevine_access::CommandTimer;
 use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
-    Collection, EntityId, FeatureName, FolderMembers, Grant, Mutation, Role, Scope, SharedFolders,
-    file,
+    Collection, EntityId, FeatureName, Grant, Mutation, Role, Scope, SharedFolders, file,
     json_size::{MAX_ESCAPED_BYTES, adds_too_many_escapes},
     kv,
     map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
@@ -361,15 +360,9 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         }
     }
 
-    /// Returns the members of these guards.
-    pub(crate) fn read_members(
-        &mut self,
-        guards: &[EntityId],
-    ) -> Result<Vec<FolderMembers>, ServiceError> {
-        let read = |id| {
-            let guard = read_entity(self.batch.rows(), id)?.unwrap_or_default();
-            Ok(FolderMembers::read(&guard, self.context.now_ms))
-        };
+    /// Reads these guards for a quota. They do not count as reads of the command.
+    pub(crate) fn read_guards(&mut self, guards: &[EntityId]) -> Result<Vec<Entity>, ServiceError> {
+        let read = |id| Ok(read_entity(self.batch.rows(), id)?.unwrap_or_default());
         guards.iter().map(read).collect()
     }
 

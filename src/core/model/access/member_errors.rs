@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::share::{EMAIL_CLAIM, FolderMembers, MEMBERS, REVOKED, role};
 use crate::{
     Mutation,
-    map::{Map, ProposedRecord, pointer},
+    map::{Excerpt, Map, ProposedRecord, pointer},
 };
 
 /// Returns a JSON pointer and a reason for each useless member that the `cells` of the write `dot`
@@ -25,17 +25,20 @@ pub fn member_errors(
     if (cells.iter()).all(|cell| cell.field.map_field() != Some(MEMBERS)) {
         return Vec::new();
     }
-    let before = Map::read(guard, now_ms).map_or(Value::Null, |map| map.value_at(MEMBERS));
+    let after = cells.after(guard);
+    let excerpt = Excerpt::from_members(MEMBERS, [guard, after], cells, now_ms);
+    let record = Map::read(guard, now_ms).map_or(Value::Null, |map| map.excerpt(&excerpt));
+    let before = &record[MEMBERS];
     // The values of an offline edit count even if they are hidden now.
-    let proposed = ProposedRecord::new(cells.after(guard), dot, now_ms);
+    let proposed = ProposedRecord::new(after, dot, &excerpt, now_ms);
     let field = pointer(MEMBERS);
     let members = &proposed.json[MEMBERS];
     let Some(members) = members.as_object() else {
-        let is_wrong = !members.is_null() && *members != before && proposed.names(&field);
+        let is_wrong = !members.is_null() && members != before && proposed.names(&field);
         let reason = "must be an object that maps names such as sub:bob to roles";
         return Vec::from_iter(is_wrong.then(|| (field, reason.to_owned())));
     };
-    let after = FolderMembers::read(cells.after(guard), now_ms);
+    let after = FolderMembers::read_excerpt(after, &excerpt, now_ms);
     let errors = members.iter().filter_map(|(name, value)| {
         let old = &before[name];
         if value == old || value.is_null() || value == REVOKED {

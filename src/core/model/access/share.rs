@@ -15,7 +15,7 @@ use super::right_template::escape;
 use crate::{
     Collection, EntityId, KeyPattern, Limit, Right, RightTemplate, Role,
     file::FILES_SEGMENT,
-    map::{Map, MapConflicts},
+    map::{Excerpt, Map, MapConflicts},
     offline_edit::without_duplicates,
 };
 
@@ -239,6 +239,25 @@ impl FolderMembers {
     #[must_use]
     pub fn role_of(guard: &Entity, names: &[String], now_ms: u64) -> Option<MemberRole> {
         Self::read_some(guard, Some(names), now_ms).highest_role(names)
+    }
+
+    /// Returns the members before and after a local write. Both may lack those that it has not
+    /// changed.
+    #[must_use]
+    pub fn read_change(before: &Entity, after: &Entity, now_ms: u64) -> [Self; 2] {
+        let last_dots = before.last_dots();
+        let earlier = last_dots.iter().map(|dot| (dot.replica, dot.seq)).collect();
+        let excerpt =
+            Excerpt::from_members(MEMBERS, [before, after], &after.delta(&earlier), now_ms);
+        [before, after].map(|guard| Self::read_excerpt(guard, &excerpt, now_ms))
+    }
+
+    /// Only the roles in `excerpt` are right.
+    pub(super) fn read_excerpt(guard: &Entity, excerpt: &Excerpt, now_ms: u64) -> Self {
+        match excerpt {
+            Excerpt::Members(_, names) => Self::read_some(guard, Some(names), now_ms),
+            Excerpt::Whole | Excerpt::Fields(_) => Self::read(guard, now_ms),
+        }
     }
 
     /// With `names`, only the roles of these are right.

@@ -8,6 +8,7 @@
 mod conflicts;
 mod edit;
 mod erasure;
+mod excerpt;
 mod filter;
 pub(crate) mod index;
 mod offline;
@@ -26,6 +27,7 @@ mod view;
 pub use conflicts::{LostValue, MapConflicts, has_conflicts, has_conflicts_after};
 pub use edit::{FieldChanges, MapEdit};
 pub use erasure::erase_members;
+pub use excerpt::Excerpt;
 pub use filter::{FieldFilter, InvalidFilter};
 pub use offline::{offline_deletion, offline_patch, offline_put};
 pub use patch::Patch;

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Dot, Entity, Entry, OrMapView};
+use grapevine_crdt::raw::{Dot, Entity, Entry, LazyOrMap};
 use serde_json::{Map as Object, Value};
 
-use super::{FieldValue, Map};
+use super::{Excerpt, FieldValue, Map};
 
 /// The visible record after a write, with the values of that write on top.
 #[derive(Debug)]
@@ -24,19 +24,24 @@ pub struct ProposedRecord {
 }
 
 impl ProposedRecord {
-    /// Reads the write `dot` from the entity `after` it.
+    /// Reads the write `dot` from the entity `after` it. The record has only the `excerpt`.
     #[must_use]
-    pub fn new(after: &Entity, dot: Dot, now_ms: u64) -> Self {
-        let visible = Map::read(after, now_ms).map(|map| map.to_json());
+    pub fn new(after: &Entity, dot: Dot, excerpt: &Excerpt, now_ms: u64) -> Self {
+        let visible = Map::read(after, now_ms).map(|map| map.excerpt(excerpt));
         let mut record = Self {
-            json: visible.unwrap_or_default().into(),
+            json: visible.unwrap_or_else(|| Object::new().into()),
             fields: BTreeSet::new(),
             values: BTreeSet::new(),
             objects: BTreeSet::new(),
         };
-        let map = OrMapView::new(after);
+        let state = LazyOrMap::new(after, now_ms);
+        let map = excerpt.view(&state);
         // Expired values count too, because another node may have renewed them.
-        for name in map.names(0) {
+        for name in map
+            .names(0)
+            .into_iter()
+            .filter(|name| excerpt.has_field(name))
+        {
             for entry in map.writes(name, 0).filter(|entry| entry.cell.dot == dot) {
                 record.insert(entry);
             }

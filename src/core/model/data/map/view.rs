@@ -6,7 +6,7 @@ use grapevine_crdt::raw::{Dot, Entity, LazyOrMap, Timestamp};
 use serde_json::{Map as Object, Value};
 
 use super::{
-    FieldJson, FieldValue, MapConflicts,
+    Excerpt, FieldJson, FieldValue, MapConflicts,
     raw_json::checked_json,
     tree::{Tree, field_value},
     value::is_stamp,
@@ -99,6 +99,26 @@ impl<'a> Map<'a> {
             .collect()
     }
 
+    /// Returns a part of the map as a JSON object.
+    #[must_use]
+    pub fn excerpt(&self, excerpt: &Excerpt) -> Value {
+        let fields = self.fields_in(excerpt).into_iter();
+        fields
+            .map(|(name, value)| (name, value.into_json()))
+            .collect()
+    }
+
+    /// Like [`Self::fields`], for a part of the map.
+    #[must_use]
+    pub fn fields_in(&self, excerpt: &Excerpt) -> Vec<(&'a str, FieldValue)> {
+        let map = excerpt.view(&self.state);
+        let names = map.names(self.now_ms).into_iter();
+        names
+            .filter(|name| excerpt.has_field(name))
+            .filter_map(|name| Some((name, field_value(&map, name, self.now_ms)?)))
+            .collect()
+    }
+
     /// Like [`Self::to_json`], for a response: it parses no value that has nothing to merge.
     #[must_use]
     pub fn to_response(&self) -> BTreeMap<&'a str, FieldJson<'a>> {
@@ -119,10 +139,10 @@ impl<'a> Map<'a> {
     }
 
     /// Returns true if each value of the write `dot` is the whole visible value of its field. So
-    /// none is hidden, has expired, or merges with another write.
+    /// none is hidden, has expired, or merges with another write. `excerpt` is that of the write.
     #[must_use]
-    pub fn shows_plainly(&self, dot: Dot) -> bool {
-        let map = self.state.whole();
+    pub fn shows_plainly(&self, dot: Dot, excerpt: &Excerpt) -> bool {
+        let map = &*excerpt.view(&self.state);
         // At the time 0, nothing has expired yet.
         let is_written = |name: &&str| map.writes(name, 0).any(|entry| entry.cell.dot == dot);
         map.names(0).into_iter().filter(is_written).all(|name| {

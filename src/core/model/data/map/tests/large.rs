@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::*;
 use crate::{
     Collection, EditOutcome, EntityId, EntityVersion, Frontier, MergeContext, OfflineEdit,
-    data::register::marker, map, offline_edit::without_duplicates,
+    collections::expiry_index, data::register::marker, map, offline_edit::without_duplicates,
 };
 
 const NAMES: [&str; 8] = ["a", "a", "a.x", "a.y", "a.x.x", "a.y.y", "b", "c.x"];
@@ -134,6 +134,54 @@ impl Twins {
     }
 }
 
+/// An excerpt of a local write has all that the write changes, as the whole map has it.
+fn check_excerpts(before: &Entity, cells: &[FieldCell], dot: Dot, now_ms: u64) {
+    let after = merged(before, cells);
+    let read =
+        |entity, excerpt: &Excerpt| Map::read(entity, now_ms).map(|map| map.excerpt(excerpt));
+    let split = |mut record: Value, excerpt: &Excerpt| {
+        let names: Vec<_> = match excerpt {
+            Excerpt::Whole => return (record, Value::Null),
+            Excerpt::Fields(names) => names.iter().collect(),
+            Excerpt::Members(field, names) => {
+                record = record[field].take();
+                names.iter().collect()
+            }
+        };
+        let take = |name: &String| Some((name.clone(), record.as_object_mut()?.remove(name)?));
+        (names.into_iter().filter_map(take).collect(), record)
+    };
+    for excerpt in [
+        Excerpt::from_fields(before, cells, [].into_iter(), now_ms),
+        Excerpt::from_members("a", [before, &after], cells, now_ms),
+    ] {
+        let [old, new] = [before, &after].map(|entity| {
+            let (part, rest) = split(read(entity, &Excerpt::Whole)?, &excerpt);
+            assert_eq!(split(read(entity, &excerpt)?, &excerpt).0, part);
+            Some(rest)
+        });
+        assert!(old.is_none() || new.is_none() || old == new, "{excerpt:?}");
+        let [whole, part] = [&Excerpt::Whole, &excerpt]
+            .map(|excerpt| ProposedRecord::new(&after, dot, excerpt, now_ms));
+        for path in NAMES.map(|name| format!("/{}", name.replace('.', "/"))) {
+            let is_inside = path.starts_with("/a") || matches!(excerpt, Excerpt::Fields(_));
+            assert!(
+                !is_inside || whole.names(&path) == part.names(&path),
+                "{path}"
+            );
+        }
+        assert_eq!(split(part.json, &excerpt).0, split(whole.json, &excerpt).0);
+    }
+}
+
+/// A count relies on this: a visible entity without a row in the expiry index is always a map.
+fn check_expiry_rows(entity: &Entity) {
+    let rows = (expiry_index::rules::<{ Collection::Maps as u8 }>().rows)("k", entity);
+    if entity.is_visible() && rows.is_empty() {
+        assert!(Map::read(entity, u64::MAX - 1).is_some(), "{entity:?}");
+    }
+}
+
 #[test]
 fn a_put_or_a_delete_frees_a_map_that_is_full_of_tombstones() {
     let key = FieldKey::Attribute("=".repeat(9 * 1_024 * 1_024));
@@ -201,7 +249,11 @@ proptest! {
                 }
                 _ => replicas[1 - index].small.delta(vector),
             };
+            if kind < 21 {
+                check_excerpts(large, &cells, dot, now_ms);
+            }
             replicas[index].merge(&cells);
+            check_expiry_rows(&replicas[index].small);
         }
     }
 

@@ -26,6 +26,26 @@ fn the_role_of_one_member_decodes_no_other_member() {
     }
 }
 
+/// Returns the raised and the lowered members.
+fn changes([before, after]: &[FolderMembers; 2]) -> [Vec<String>; 2] {
+    [(after, before), (before, after)].map(|(one, other)| one.above(other).cloned().collect())
+}
+
+#[test]
+fn the_check_of_one_new_member_decodes_no_other_member() {
+    let roles: Value = (0..300).map(|id| (format!("sub:{id}"), "read")).collect();
+    let added = patch(&json!({"members": {"sub:new": "write"}}));
+    for members in [json!({"$replace": roles}), roles] {
+        let before = apply(&Entity::default(), 1, &[json!({"members": members})]);
+        let cells =
+            MapEdit::new(&before, dot(2, 9), Timestamp::from_unix_ms(9), 9).patch_guard(&added);
+        let after = merged(&before, &cells);
+        let excerpt = Excerpt::from_members("members", [&before, &after], &cells, 9);
+        let record = ProposedRecord::new(&after, dot(2, 9), &excerpt, 9);
+        assert_eq!(record.json, json!({"members": {"sub:new": "write"}}));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -40,6 +60,7 @@ proptest! {
             let whole = patch(&json!({"members": {"$replace": all}}));
             let other = replicas[name].clone();
             let guard = &mut replicas[usize::from(replica)];
+            let before = guard.clone();
             *guard = edit(guard, replica, now_ms, |map| match kind {
                 0 => map.put(&whole, None),
                 1 | 2 => map.patch(&whole),
@@ -50,6 +71,10 @@ proptest! {
                 _ => other.delta(&[].into_iter().collect()),
             });
             let members = FolderMembers::read(guard, now_ms);
+            if kind < 10 {
+                let whole = [FolderMembers::read(&before, now_ms), FolderMembers::read(guard, now_ms)];
+                prop_assert_eq!(changes(&FolderMembers::read_change(&before, guard, now_ms)), changes(&whole));
+            }
             let large = padded(guard);
             for names in NAMES.map(|name| [name.to_owned()]) {
                 let expected = members.highest_role(&names);
