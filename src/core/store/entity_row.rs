@@ -159,6 +159,11 @@ pub(super) fn stored_hash(row: &[u8]) -> u128 {
         .map_or(0, u128::from_be_bytes)
 }
 
+/// Returns true if the entity of a row is hidden or in no digest, without decoding the cells.
+pub(super) fn is_hidden(row: &[u8]) -> bool {
+    stored_hash(row) == 0
+}
+
 /// Returns false if the entity is in no digest, because each node deletes it on its own.
 fn is_compared(id: &EntityId) -> bool {
     id.collection().rules().deletions != Deletions::Local

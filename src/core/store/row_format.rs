@@ -14,7 +14,7 @@ use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
 pub(crate) use crate::entity_row::{
-    decode_entity, encode_entity, entity_hash, plain_length, stored_hash,
+    decode_entity, encode_entity, entity_hash, is_hidden, plain_length, stored_hash,
 };
 use crate::{StoreError, StoredEntity, Table};
 

@@ -6,23 +6,25 @@
 use std::{
     borrow::Cow,
     cmp::Ordering,
+    collections::BTreeSet,
     iter::Peekable,
-    ops::{Bound, ControlFlow},
+    ops::{Bound, ControlFlow, Range},
     sync::Arc,
 };
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{
-    Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet, StoreHooks,
+    Collection, Cursor, DeltaPage, EntityId, ExpiryRow, FieldIndex, PartitionId, PartitionSet,
+    StoreHooks,
 };
 
 use super::{
     DeltaBudget, Listing, PrefetchedEntity, RowRange, RowValue, Rows, State, StoreError,
-    StoredEntity, Table, Visit,
+    StoredEntity, Table, Visit, break_if,
     files::memtable::{Lookup, Memtable, ScannedRow},
     list_entities, read_delta, read_entity,
-    reading::{history::history_keys, listing::list_in},
+    reading::{history::history_keys, listing::list_lazily},
     row_format,
     rows::{Order, require},
 };
@@ -151,20 +153,46 @@ impl Snapshot {
         list_entities(self, listing, visit)
     }
 
-    /// Like [`Self::list`], for some partitions, and in either direction.
+    /// Like [`Self::list`], for some partitions, and in either direction. A visible entity for
+    /// which `is_needed` returns false may come as `None`, which saves its decoding.
     pub fn list_in(
         &self,
         partitions: PartitionSet,
         listing: &Listing<'_>,
         is_descending: bool,
-        visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
+        is_needed: &dyn Fn(&EntityId) -> bool,
+        visit: &mut dyn FnMut(EntityId, Option<Entity>) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         let order = if is_descending {
             Order::Descending
         } else {
             Order::Ascending
         };
-        list_in(self, partitions, order, listing, visit)
+        list_lazily(self, partitions, order, listing, is_needed, visit)
+    }
+
+    /// Returns the keys of the maps in these `ranges` of the expiry index; `None` if the ranges have
+    /// more than `max_rows`.
+    pub fn maps_to_clean_up(
+        &self,
+        ranges: &[Range<Vec<u8>>],
+        max_rows: usize,
+    ) -> Result<Option<BTreeSet<String>>, StoreError> {
+        let mut keys = BTreeSet::new();
+        let mut rows = 0;
+        for range in ranges {
+            self.scan(
+                Table::Search.range(&range.start, &range.end),
+                &mut |row, _| {
+                    let id = ExpiryRow::read(row).map(|row| row.id);
+                    let map = id.filter(|id| id.collection() == FieldIndex::COLLECTION);
+                    keys.extend(map.map(|id| id.key().to_owned()));
+                    rows += 1;
+                    break_if(rows > max_rows)
+                },
+            )?;
+        }
+        Ok((rows <= max_rows).then_some(keys))
     }
 
     /// Returns one page of the cells of `partition` that `base` does not cover.

@@ -105,7 +105,7 @@ fn is_counted(rows: &dyn Rows, collection: Collection, key: &[u8]) -> Result<boo
         return Ok(rows.get(Table::Sizes, key)?.is_some());
     }
     let row = rows.get(Table::Entities, key)?;
-    Ok(row.is_some_and(|row| row_format::stored_hash(&row) != 0))
+    Ok(row.is_some_and(|row| !row_format::is_hidden(&row)))
 }
 
 /// Returns false for a visible entity of a family that does not count in its size.
@@ -122,7 +122,7 @@ pub(crate) fn count_keys(rows: &dyn Rows, partition: PartitionId) -> Result<KeyC
     let from = [partition.get()];
     let to = row_format::partition_end(partition);
     rows.scan(Table::Entities.range(&from, &to), &mut |key, row| {
-        if row_format::stored_hash(row) != 0
+        if !row_format::is_hidden(row)
             && let Ok(id) = row_format::parse_entity_key(key)
             && let Some((index, name)) = key_name(&id)
             && counts_for_its_key(&id, row)

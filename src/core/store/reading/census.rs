@@ -60,7 +60,7 @@ pub fn count_entities(
             return ControlFlow::Continue(());
         };
         read += 1;
-        let hidden = u64::from(row_format::stored_hash(row) == 0);
+        let hidden = u64::from(row_format::is_hidden(row));
         *page.counts.entry(collection).or_default() += EntityCounts {
             visible: 1 - hidden,
             hidden,

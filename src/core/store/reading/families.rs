@@ -19,7 +19,7 @@ impl EntityRow<'_> {
     /// Returns true if the entity is hidden. This reads only the hash, not the cells.
     #[must_use]
     pub fn is_hidden(self) -> bool {
-        row_format::stored_hash(self.0) == 0
+        row_format::is_hidden(self.0)
     }
 
     /// Decodes the entity.

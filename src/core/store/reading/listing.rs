@@ -132,7 +132,7 @@ impl PartitionScan {
             scanned += 1;
             // A scan may pass an empty value instead of a long one.
             let is_entity = table == Table::Entities && !value.is_empty();
-            let row = if is_entity && skips_hidden && row_format::stored_hash(value) == 0 {
+            let row = if is_entity && skips_hidden && row_format::is_hidden(value) {
                 // The last row of a scan stays, because the next scan begins after it.
                 if scanned < max_rows {
                     return ControlFlow::Continue(());
@@ -182,6 +182,20 @@ pub(crate) fn list_in(
     listing: &Listing<'_>,
     visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
+    let visit = &mut |id, entity: Option<Entity>| visit(id, entity.unwrap_or_default());
+    list_lazily(rows, partitions, order, listing, &|_| true, visit)
+}
+
+/// Like [`list_in`], but may pass `None` for a visible entity that the caller does not need.
+/// Decoding is most of the work of a listing.
+pub(crate) fn list_lazily(
+    rows: &dyn Rows,
+    partitions: PartitionSet,
+    order: Order,
+    listing: &Listing<'_>,
+    is_needed: &dyn Fn(&EntityId) -> bool,
+    visit: &mut dyn FnMut(EntityId, Option<Entity>) -> ControlFlow<()>,
+) -> Result<(), StoreError> {
     require_intact(rows, |id| {
         id.collection() == listing.collection
             && id.key().starts_with(listing.prefix)
@@ -216,14 +230,17 @@ pub(crate) fn list_in(
             heads.insert(next, (row, scan));
         }
         let entity = match row {
+            Row::Copied(row) if !is_needed(&id) && !row_format::is_hidden(&row) => None,
             Row::Copied(row) => Some(row_format::decode_entity(&row)?.entity),
             Row::Unread => {
-                let stored = rows.stored_entity(&row_format::entity_key(id.partition(), &id))?;
-                stored.map(|stored| stored.entity)
+                match rows.stored_entity(&row_format::entity_key(id.partition(), &id))? {
+                    Some(stored) => Some(stored.entity),
+                    None => continue,
+                }
             }
             Row::Hidden => Some(Entity::default()),
         };
-        if entity.is_some_and(|entity| visit(id, entity).is_break()) {
+        if visit(id, entity).is_break() {
             break;
         }
     }

@@ -111,7 +111,7 @@ impl SelectedLog<'_> {
         let mut entities = Vec::new();
         self.visit_entities(&mut |id, row| {
             // A long row is empty here. The hash of a hidden entity is 0.
-            let is_hidden = !row.is_empty() && row_format::stored_hash(row) == 0;
+            let is_hidden = !row.is_empty() && row_format::is_hidden(row);
             if self.skips(&id) || (self.skips_hidden && is_hidden) {
                 batch.cost += 1;
                 return break_if(batch.cost > max_cost);

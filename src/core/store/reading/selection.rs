@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_model::{EntityId, FieldIndex, KeyRanges, Limit, map::FieldFilter};
+use grapevine_model::{EntityId, ExpiryRow, FieldIndex, KeyRanges, Limit, map::FieldFilter};
 
 use crate::{DeltaBudget, Snapshot, StoreError, break_if};
 
@@ -19,6 +19,8 @@ pub struct Selection<'a> {
     pub(super) ranges: &'a KeyRanges,
     /// Prefixes, each with the only maps under it that can match.
     candidates: Vec<(&'a str, BTreeSet<String>)>,
+    /// The maps with stale duplicates of offline edits, which no index can rule out.
+    duplicated: BTreeSet<String>,
 }
 
 impl<'a> From<&'a KeyRanges> for Selection<'a> {
@@ -26,6 +28,7 @@ impl<'a> From<&'a KeyRanges> for Selection<'a> {
         Self {
             ranges,
             candidates: Vec::new(),
+            duplicated: BTreeSet::new(),
         }
     }
 }
@@ -41,6 +44,15 @@ impl<'a> Selection<'a> {
     ) -> Result<Self, StoreError> {
         let mut selection = Self::from(ranges);
         let mut rows_left = budget.entities.saturating_mul(INDEX_ROWS_PER_ENTITY);
+        if filters.is_empty() {
+            return Ok(selection);
+        }
+        // A change has its value without stale duplicates, but an index has the stored value.
+        let Some(duplicated) = snapshot.maps_to_clean_up(&[ExpiryRow::duplicates()], rows_left)?
+        else {
+            return Ok(selection);
+        };
+        selection.duplicated = duplicated;
         let filtered = filters.iter().flat_map(|(prefix, filter)| {
             let shared = move |range| shared_prefix(range, prefix);
             let prefixes = ranges.as_slice().iter().filter_map(shared);
@@ -78,6 +90,7 @@ impl<'a> Selection<'a> {
         let mut candidates = self.candidates.iter();
         id.collection() == FieldIndex::COLLECTION
             && candidates.any(|(prefix, keys)| key.starts_with(prefix) && !keys.contains(key))
+            && !self.duplicated.contains(key)
     }
 }
 

@@ -272,6 +272,7 @@ async fn compare_query_with_scan(node: &TestNode, rng: &mut Rng) -> TestResult {
     .to_string();
     let conditions = FieldFilter::parse(&filter)?;
     let mut records = Vec::new();
+    let mut count = 0;
     for key in KEYS.into_iter().filter(|key| key.starts_with(prefix)) {
         let entity = node
             .store()
@@ -279,10 +280,15 @@ async fn compare_query_with_scan(node: &TestNode, rng: &mut Rng) -> TestResult {
             .entity(&map_id(key))?
             .unwrap_or_default();
         let map = Map::read(&entity, node.clock.unix_ms());
+        count += usize::from(map.is_some());
         if let Some(map) = map.filter(|map| conditions.matches(map)) {
             records.push((order.map_or(Value::Null, |field| map.value_at(field)), key));
         }
     }
+    let page = node
+        .get(&format!("/v1/maps?count=true&prefix={prefix}"))
+        .await;
+    assert_eq!(expect(page, 200).await["count"], count, "{prefix}");
     if order.is_none() {
         let expected: Vec<_> = records.iter().map(|(_, key)| *key).collect();
         assert_eq!(download(node, prefix, &filter).await?, expected, "{filter}");

@@ -7,7 +7,10 @@
 //! An index only proposes keys: the stored map decides about each match. A search reads no row of a
 //! key that its client may not read, so neither its cost nor its cursor depends on such keys.
 
-use std::ops::{ControlFlow, Range};
+use std::{
+    collections::BTreeSet,
+    ops::{ControlFlow, Range},
+};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
@@ -22,7 +25,7 @@ use crate::{MapQuery, Matches, QueryStats, ServiceError, SortKey};
 /// The budget of each turn, in reads of small maps. The page ends after the last turn.
 const TURN_BUDGETS: [usize; 4] = [256, 1_024, 4_096, 16_384];
 /// The budget of all ranges of keys together. After it, each turn reads only one map.
-const PAGE_BUDGET: usize = 20_000;
+pub(super) const PAGE_BUDGET: usize = 20_000;
 /// A map costs one more read for each such number of bytes.
 const BYTES_PER_READ: usize = 4_096;
 /// The same for a map that is checked against its schemas, which takes much longer.
@@ -48,6 +51,8 @@ pub(super) struct Search<'a> {
     pub(super) rights: Option<&'a [Limit]>,
     pub(super) now_ms: u64,
     pub(super) render: &'a Render<'a>,
+    /// For a count of all maps: the only visible entities that may be no map. No other is decoded.
+    pub(super) uncertain_keys: Option<&'a BTreeSet<String>>,
     pub(super) stats: &'a QueryStats,
     pub(super) matches: Matches,
     /// The work so far, in the unit of the budgets.
@@ -135,17 +140,26 @@ impl Search<'_> {
         let mut progress = None;
         let mut result = Ok(());
         let listing = Listing::new(Collection::Maps, prefix, after).only(Listed::Visible);
-        let snapshot = self.snapshot;
+        let Self {
+            snapshot,
+            uncertain_keys,
+            ..
+        } = *self;
         snapshot.list_in(
             self.partitions,
             &listing,
             self.query.is_descending,
+            &|id| uncertain_keys.is_none_or(|keys| keys.contains(id.key())),
             &mut |id, entity| {
                 self.stats.scanned_maps.inc();
                 let position = SortKey::new(&[], id.key());
-                let flow = self
-                    .check(&id, &entity)
-                    .map(|()| self.advance(position, max_cost, &mut progress));
+                let checked = if let Some(entity) = entity {
+                    self.check(&id, &entity)
+                } else {
+                    self.count(position.clone());
+                    Ok(())
+                };
+                let flow = checked.map(|()| self.advance(position, max_cost, &mut progress));
                 break_on_error(flow, &mut result)
             },
         )?;
@@ -306,6 +320,14 @@ impl Search<'_> {
             self.matches.insert(position, item);
         }
         Ok(())
+    }
+
+    /// Adds a map to a count without reading it.
+    fn count(&mut self, position: SortKey) {
+        self.cost += 1;
+        if self.matches.lacks(&position) {
+            self.matches.insert(position, Bytes::new());
+        }
     }
 
     /// Returns an indexed field in which all matches have the same term.
