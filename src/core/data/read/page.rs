@@ -126,7 +126,12 @@ impl PageBuilder {
 
     /// Counts the bytes that were read for an item, shown or hidden.
     pub fn count(&mut self, entity: &Entity) {
-        self.read_bytes += entity.encoded_bytes();
+        self.count_bytes(entity.encoded_bytes());
+    }
+
+    /// Like [`Self::count`], for an item with several entities.
+    pub(crate) const fn count_bytes(&mut self, bytes: usize) {
+        self.read_bytes += bytes;
     }
 
     /// Returns the page, or the error of an item that could not be read.

@@ -16,8 +16,9 @@ const MAX_BYTES: usize = 64 * 1_024;
 type VisitRow<'a> = dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()> + 'a;
 
 /// Returns the results of `read` for all rows that `list` visits; `None` if they are too many or too
-/// large.
+/// large. It adds the size of the rows to `read_bytes` in both cases.
 pub(crate) fn read_small_family<T>(
+    read_bytes: &mut usize,
     list: impl FnOnce(&mut VisitRow<'_>) -> Result<(), StoreError>,
     read: impl Fn(&EntityId, &Entity) -> Result<Option<T>, StoreError>,
 ) -> Result<Option<Vec<T>>, StoreError> {
@@ -37,5 +38,6 @@ pub(crate) fn read_small_family<T>(
     };
     let mut result = Ok(());
     list(&mut |id, row| break_on_error(visit(id, row), &mut result))?;
+    *read_bytes += bytes;
     result.map(|()| (!is_too_large).then_some(items))
 }

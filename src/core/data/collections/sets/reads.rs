@@ -79,9 +79,14 @@ impl Reader {
     }
 
     /// Returns all members of a set, if it is small.
-    fn few_members(&self, key: &SetKey) -> Result<Option<Vec<Value>>, StoreError> {
+    fn few_members(
+        &self,
+        key: &SetKey,
+        read_bytes: &mut usize,
+    ) -> Result<Option<Vec<Value>>, StoreError> {
         let state = read_set(&self.view, key, self.now_ms)?;
         read_small_family(
+            read_bytes,
             |visit| list_members(&self.view, key, None, visit),
             |id, entity| Ok(live_member(&state, id, entity).map(|member| member.to_json())),
         )
@@ -103,21 +108,24 @@ impl Reader {
         let page = self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let take = |page: &mut PageBuilder, name: &str| {
-                page.take(name, || {
+                let mut read_bytes = 0;
+                let flow = page.take(name, || {
                     let Ok(key) = SetKey::new(name) else {
                         return Ok(None);
                     };
                     match reader.set(&key) {
                         Ok((mut entry, _)) => {
                             if with_members {
-                                entry.members = reader.few_members(&key)?;
+                                entry.members = reader.few_members(&key, &mut read_bytes)?;
                             }
                             render(&entry).map(Some)
                         }
                         Err(ServiceError::NotFound(_)) => Ok(None),
                         Err(error) => Err(error),
                     }
-                })
+                });
+                page.count_bytes(read_bytes);
+                flow
             };
             page.fill(&ranges, request.after.as_deref(), |page, _, listing| {
                 Ok(reader

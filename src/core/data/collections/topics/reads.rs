@@ -115,16 +115,19 @@ impl Reader {
             let mut page = PageBuilder::new(request.limit);
             let mut budget = MAX_SKIPPED_MESSAGES;
             let mut take = |page: &mut PageBuilder, name: &str| {
-                page.take(name, || match Topic::new(name) {
+                let mut read_bytes = 0;
+                let flow = page.take(name, || match Topic::new(name) {
                     Ok(topic) if topic_exists(&reader.view, &topic, &mut budget)? => {
                         let mut settings = reader.topic_settings(&topic)?;
                         if with_messages {
-                            settings.messages = reader.few_messages(&topic)?;
+                            settings.messages = reader.few_messages(&topic, &mut read_bytes)?;
                         }
                         to_api::json(&settings).map(Some)
                     }
                     Ok(_) | Err(_) => Ok(None),
-                })
+                });
+                page.count_bytes(read_bytes);
+                flow
             };
             page.fill(&ranges, request.after.as_deref(), |page, _, listing| {
                 Ok(reader
@@ -137,7 +140,11 @@ impl Reader {
     }
 
     /// Returns all messages of a topic, oldest first, if it is small.
-    fn few_messages(&self, topic: &Topic) -> Result<Option<Vec<Message>>, ServiceError> {
+    fn few_messages(
+        &self,
+        topic: &Topic,
+        read_bytes: &mut usize,
+    ) -> Result<Option<Vec<Message>>, ServiceError> {
         let prefix = topic.prefix();
         self.caller
             .rights()
@@ -145,6 +152,7 @@ impl Reader {
         let [first, end] = IDS.map(|bound| format!("{prefix}{bound}"));
         let range = Range::in_family_of(&topic.settings_id(), &first, &end);
         Ok(read_small_family(
+            read_bytes,
             |visit| list_range(&self.view, &range, visit),
             |id, entity| listed_message(&self.view, id, entity),
         )?)
