@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use futures_util::future::{join_all, try_join_all};
 use grapevine_api::{FileInfo, PruneFilesBody, PruneFilesReport};
-use hyper::header;
+use hyper::{body::Bytes, header};
 use ring::digest::{Context, SHA256};
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -20,6 +21,8 @@ use crate::{
 
 /// The size of every part except the last.
 const PART_BYTES: u64 = 256 * 1_024;
+/// So many parts are on their way at once. With one, each would wait for a round trip.
+const PARALLEL_PARTS: usize = 4;
 /// A node reads all files and records to find the unused files.
 const PRUNE_TIMEOUT: Duration = Duration::from_hours(1);
 
@@ -121,15 +124,17 @@ impl Files<'_> {
         let target_error = |source| ClientError::Target { source };
         let mut hash = Context::new(&SHA256);
         let mut remaining = info.size;
-        for key in part_keys(info) {
-            let part = self.0.kv().get(&key).await?;
-            let bytes = part.ok_or(ClientError::IncompleteFile(key))?.value.bytes;
-            if bytes.len() as u64 != remaining.min(PART_BYTES) {
-                return Err(ClientError::CorruptFile(info.file.clone()));
+        let mut keys = part_keys(info);
+        while remaining > 0 {
+            let requests = keys.by_ref().take(PARALLEL_PARTS).map(|key| self.part(key));
+            for bytes in try_join_all(requests).await? {
+                if bytes.len() as u64 != remaining.min(PART_BYTES) {
+                    return Err(ClientError::CorruptFile(info.file.clone()));
+                }
+                remaining -= bytes.len() as u64;
+                hash.update(&bytes);
+                target.write_all(&bytes).await.map_err(target_error)?;
             }
-            remaining -= bytes.len() as u64;
-            hash.update(&bytes);
-            target.write_all(&bytes).await.map_err(target_error)?;
         }
         if FileInfo::hash_text(hash.finish().as_ref()) != info.sha256 {
             return Err(ClientError::CorruptFile(info.file.clone()));
@@ -149,9 +154,15 @@ impl Files<'_> {
         self.0.send(call.timeout(PRUNE_TIMEOUT)).await?.json()
     }
 
+    async fn part(&self, key: String) -> Result<Bytes> {
+        let part = self.0.kv().get(&key).await?;
+        Ok(part.ok_or(ClientError::IncompleteFile(key))?.value.bytes)
+    }
+
     /// Stores the parts, and fills in the size and the hash.
     async fn upload(&self, info: &mut FileInfo, mut content: impl AsyncRead + Unpin) -> Result<()> {
         let mut hash = Context::new(&SHA256);
+        let mut requests = Vec::new();
         while info.size.is_multiple_of(PART_BYTES) {
             let mut part = Vec::new();
             let read = (&mut content).take(PART_BYTES).read_to_end(&mut part).await;
@@ -165,11 +176,23 @@ impl Files<'_> {
             hash.update(&part);
             let call = Call::put(kv::path(&part_key(info, info.size / PART_BYTES)))
                 .body("application/octet-stream", Payload::Bytes(part.into()))?;
-            self.0.send(call).await?;
+            requests.push(call);
             info.size += size as u64;
+            if requests.len() == PARALLEL_PARTS {
+                self.send_all(std::mem::take(&mut requests)).await?;
+            }
         }
+        self.send_all(requests).await?;
         info.sha256 = FileInfo::hash_text(hash.finish().as_ref());
         Ok(())
+    }
+
+    /// Waits for all responses even after an error, so that no part arrives after the clean-up.
+    async fn send_all(&self, calls: Vec<Call>) -> Result<()> {
+        let responses = join_all(calls.into_iter().map(|call| self.0.send(call))).await;
+        responses
+            .into_iter()
+            .try_for_each(|response| response.map(drop))
     }
 }
 
