@@ -65,7 +65,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} was forgotten by its cluster, and exchanges no writes until it has rejoined"
+          summary: "{{ $labels.instance }} was evicted from its cluster, and exchanges no writes until it has rejoined"
       - alert: GrapevineNotConverging
         expr: grapevine_peer_behind_seconds > 1800
         labels: {severity: warning}

@@ -3,8 +3,8 @@
 use std::{io, iter, net::SocketAddr};
 
 use anyhow::Context as _;
-use clap::Args;
-use grapevine_config::{NodeConfig, SettingValues};
+use clap::{Arg, Args};
+use grapevine_config::{NodeConfig, SETTINGS, SettingValues, SetupDir};
 use grapevine_node::{
     NodeError, advertised_addresses, belongs_to_cluster_with_secret, create_own_certificate,
 };
@@ -21,7 +21,7 @@ use crate::{local_node, serve::flags::SettingFlags, terminal::announce};
 ///
 /// It takes the settings of `grapevine serve`, and saves those that you give as flags.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  grapevine init\n  \
+#[command(mut_args = with_hub_default, after_help = "Examples:\n  grapevine init\n  \
     grapevine init --discover\n  \
     grapevine init --advertise-peer hub1.example:7901")]
 pub(super) struct Init {
@@ -76,6 +76,16 @@ impl Init {
             remote_command(config),
         )
     }
+}
+
+/// Makes the help of a flag name the default that this command saves.
+fn with_hub_default(arg: Arg) -> Arg {
+    let key = arg.get_id().as_str();
+    let setting = SETTINGS.iter().find(|setting| setting.key() == key);
+    let Some((setting, default)) = setting.zip(SetupDir::hub_defaults().remove(key)) else {
+        return arg;
+    };
+    setting.to_arg_with(Some(default.to_string().trim_matches('"')))
 }
 
 /// Returns the paragraph about clients on other machines, if they need the hub's own certificate.

@@ -2685,7 +2685,7 @@ export interface MessageBody {
  */
 export interface MetadataBody {
   /**
-   * They are written in their order.
+   * The holders of `fences` are written first, and then the others in their order.
    *
    * @maxItems 1000
    */

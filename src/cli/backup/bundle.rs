@@ -208,9 +208,9 @@ impl Import {
         if result.own_writes_only {
             let from = printable(&result.from);
             eprintln!(
-                "grapevine: the computer that made this file is no member, so only its own writes \
-                 were taken; an evicted leaf rejoins by its link, or with a file \
-                 from `grapevine bundle export --for {from}`"
+                "grapevine: the leaf that made this file is evicted, forgotten or replaced, so \
+                 only its own writes were taken; an evicted leaf rejoins by its link, or with a \
+                 file from `grapevine bundle export --for {from}`"
             );
         }
         if !result.skipped.is_empty() {

@@ -46,7 +46,7 @@ pub(crate) enum PhotoOf {
 pub(crate) struct Put {
     /// Id of the contact, or its name if the name is unique
     id: String,
-    /// Image file of at most 393,024 bytes; `-` is standard input
+    /// Image file of at most 3,145,536 bytes; `-` is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Media type [default: found from the first bytes of the image]

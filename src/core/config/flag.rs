@@ -22,13 +22,19 @@ impl Setting {
     /// one place, whether it comes from a flag, a variable or the file.
     #[must_use]
     pub fn to_arg(&self) -> Arg {
+        self.to_arg_with(None)
+    }
+
+    /// Like [`Self::to_arg`], for a command that may have its `own_default`.
+    #[must_use]
+    pub fn to_arg_with(&self, own_default: Option<&str>) -> Arg {
         let about = self.about();
         let allowed = self.allowed();
         let variable = self.variable();
-        let default = self.default().map(|default| format!("; default {default}"));
-        let default = default.unwrap_or_default();
+        let default = own_default.or(self.default());
+        let default = default.map_or_default(|default| format!("; default {default}"));
         let short = SHORT_HELP.iter().find(|(key, _)| *key == self.key);
-        let short = short.map(|(_, help)| match self.default_value {
+        let short = short.map(|(_, help)| match own_default.or(self.default_value) {
             Some(value) => format!("{help} [default: {value}]"),
             None => (*help).to_owned(),
         });

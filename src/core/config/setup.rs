@@ -110,13 +110,18 @@ impl SetupDir {
 
     /// Saves `values`, and the defaults of a hub that other machines can reach.
     pub fn save_hub_settings(&self, values: SettingValues) -> io::Result<()> {
-        let defaults = [
+        self.save(values, Self::hub_defaults())
+    }
+
+    /// Returns the settings in which a hub from `init` or a join differs from a plain node.
+    #[must_use]
+    pub fn hub_defaults() -> SettingValues {
+        SettingValues::from([
             ("http", "0.0.0.0:7801".into()),
             ("peer", Self::HUB_PEER.into()),
             ("require_token", true.into()),
             ("websocket_peers", true.into()),
-        ];
-        self.save(values, defaults.into())
+        ])
     }
 
     /// Saves `values`. All other lines of the file stay.

@@ -156,7 +156,7 @@ async fn hubs_whose_evictor_has_gone_say_so_and_go_on_without_it() {
     }
     eventually("the warning", async || {
         let warning = ann.cluster().membership_warnings().pop();
-        warning.filter(|warning| warning.contains("this node was forgotten"))
+        warning.filter(|warning| warning.contains("this node was evicted"))
     })
     .await;
     put(ann.store(), "later", b"edit").await;

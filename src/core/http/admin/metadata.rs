@@ -29,7 +29,7 @@ struct MetadataItem {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct MetadataBody {
-    /// They are written in their order.
+    /// The holders of `fences` are written first, and then the others in their order.
     #[schema(value_type = Vec<MetadataItem>, max_items = 1000)]
     items: Vec<LoadedItem>,
 }

@@ -201,14 +201,14 @@ pub enum BundleError {
     /// This node was evicted, and cannot rejoin from this bundle. If this is found while the bundle
     /// is applied, the partitions before this one are imported.
     #[error(
-        "this node was forgotten by the cluster; to rejoin, it needs a full bundle: \
-         export a new one without a token on a hub that is not forgotten, and import it here"
+        "this node was evicted from the cluster; to rejoin, it needs a full bundle: \
+         export a new one without a token on a hub that is not evicted, and import it here"
     )]
     ReaderEvicted,
     /// The node that wrote the bundle was evicted, and has not rejoined yet. If this is found while
     /// the bundle is applied, the partitions before this one are imported.
     #[error(
-        "the node that wrote the bundle was forgotten by the cluster, and has to rejoin first: \
+        "the node that wrote the bundle was evicted from the cluster, and has to rejoin first: \
          export a bundle here without a token, import it there, and then export there without a \
          token"
     )]

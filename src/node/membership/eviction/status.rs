@@ -37,19 +37,19 @@ impl EvictionStatus {
             let state = match rejoin {
                 RejoinStatus::Running => "the rejoin is running".to_owned(),
                 RejoinStatus::Waiting(evictors) if evictors.is_empty() => {
-                    "it waits for a member that is not forgotten".to_owned()
+                    "it waits for a member that is not evicted".to_owned()
                 }
                 RejoinStatus::Waiting(evictors) => format!(
-                    "it waits for a member that is not forgotten; connect one, or run `{}`",
+                    "it waits for a member that is not evicted; connect one, or run `{}`",
                     forget_command(evictors)
                 ),
             };
-            format!("this node was forgotten by its cluster, and exchanges no writes until it has rejoined; {state}")
+            format!("this node was evicted from its cluster, and exchanges no writes until it has rejoined; {state}")
         });
         let overdue = (!self.overdue.is_empty()).then(|| {
             format!(
                 "members have been silent for too long, but this node reaches no majority of the \
-                 hubs and forgets nobody; if they are lost, run `{}`",
+                 hubs and evicts nobody; if they are lost, run `{}`",
                 forget_command(&self.overdue)
             )
         });
