@@ -56,7 +56,10 @@ async fn run(client: &Client, name: &str, key: &str) -> Result<usize> {
         "maps.get" => drop(client.maps().get(key).await?),
         "maps.patch" => {
             let patch = Fields::from_iter([("n".to_owned(), unique)]);
-            client.maps().patch(key, &patch, &Condition::None).await?;
+            client
+                .maps()
+                .patch_minimal(key, &patch, &Condition::None)
+                .await?;
         }
         "sets.add" => drop(client.sets().add(key, &[unique]).await?),
         "topics.post" => drop(client.topics().post(key, "a", "hello").await?),

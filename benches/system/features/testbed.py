@@ -189,7 +189,7 @@ class Testbed:
     def batch(self, writes: list[Json], per_request: int = 1_000) -> None:
         for first in range(0, len(writes), per_request):
             body = {"writes": writes[first : first + per_request]}
-            for result in self.call("POST", "batch", body)["results"]:
+            for result in self.call("POST", "batch", body, Prefer="return=minimal")["results"]:
                 assert result["status"] < 300, result
 
     def merge(self, edits: Iterable[Json]) -> list[Json]:

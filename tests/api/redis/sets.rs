@@ -160,6 +160,27 @@ async fn each_member_of_a_large_set_is_popped_once() {
 }
 
 #[tokio::test]
+async fn each_member_of_a_small_set_has_the_same_chance_also_beside_removed_ones() {
+    let world = world().await;
+    let mut client = connect(&world).await;
+    client.request("SADD set a b c d e f g h i j k l").await;
+    client.request("SREM set b c d e f g h").await;
+    let mut chosen = Vec::new();
+    for _ in 0..500 {
+        chosen.extend(members(&client.request("SRANDMEMBER set 1").await));
+    }
+    chosen.sort();
+    let counts: Vec<_> = chosen.chunk_by(PartialEq::eq).map(<[_]>::len).collect();
+    assert_eq!(counts.len(), 5);
+    // The mean is 100. A fair choice leaves this range less than once in a billion runs.
+    assert!(
+        counts.iter().all(|count| (40..170).contains(count)),
+        "{counts:?}"
+    );
+    world.close().await;
+}
+
+#[tokio::test]
 async fn random_members_and_fields_repeat_only_with_a_negative_count() {
     let world = world().await;
     let mut client = connect(&world).await;
