@@ -1,4 +1,4 @@
-// A kiosk that sells without a network: see docs/guides/kiosk.md.
+// A kiosk that sells without a network: see docs/guides/local-copy.md.
 // It reads one product code on each line, as a barcode scanner types them.
 import { createInterface } from "node:readline";
 import { DatabaseSync } from "node:sqlite";

@@ -24,7 +24,7 @@
 //! ```
 //!
 //! A node has all methods of the [`Client`] of the crate `grapevine-client`, with the same types
-//! and errors. So the same code works with a cluster over HTTP. `docs/guides/embedding.md` is the
+//! and errors. So the same code works with a cluster over HTTP. `docs/interfaces/embedding.md` is the
 //! guide.
 //!
 //! | feature | what it adds |

@@ -1,4 +1,4 @@
-# Alerts for Grapevine. docs/reference/alerts.md says what to do for each of them.
+# Alerts for Grapevine. docs/operations/monitoring.md says what to do for each of them.
 # `promtool check rules` checks this file, and tests/process/monitoring/metrics.rs compares it with the metrics of a running cluster.
 # The Prometheus job of the nodes must have the name "grapevine".
 groups:

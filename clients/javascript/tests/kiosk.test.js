@@ -1,4 +1,4 @@
-// The kiosk of docs/guides/kiosk.md as real processes. This file has no IndexedDB.
+// The kiosk of docs/guides/local-copy.md as real processes. This file has no IndexedDB.
 import assert from "node:assert/strict";
 import { exec, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -35,7 +35,7 @@ before(async () => {
   await mkdir(inProject("node_modules"));
   await symlink(CLIENT, inProject("node_modules/grapevine-client"));
   await copyFile(join(CLIENT, "../../examples/kiosk.mjs"), inProject("kiosk.mjs"));
-  const guide = await readFile(join(CLIENT, "../../docs/guides/kiosk.md"), "utf8");
+  const guide = await readFile(join(CLIENT, "../../docs/guides/local-copy.md"), "utf8");
   const env = { PATH: `${dirname(program)}:${process.env.PATH}`, GRAPEVINE_NODE: link.url, GRAPEVINE_TOKEN: admin.token };
   for (const [, commands] of guide.matchAll(/```sh\n(.*?)```/gs))
     output = (await promisify(exec)(`set -e\n${commands}`, { cwd: cluster.directory, env })).stdout;

@@ -37,7 +37,7 @@ test("the client loads without some web APIs, and a copy names all that it lacks
 test("the guide to phones quotes its example", () => {
   const read = (/** @type {string} */ path) => readFileSync(new URL(`../../../${path}`, import.meta.url), "utf8");
   const code = read("examples/phone/data.ts") + read("examples/phone/app.tsx").replace(/^ +/gm, "");
-  const blocks = [...read("docs/guides/phones.md").matchAll(/```tsx?\n(.*?)```/gs)];
+  const blocks = [...read("docs/guides/local-copy.md").matchAll(/```tsx?\n(.*?)```/gs)];
   assert.equal(blocks.length, 3);
   for (const [, block] of blocks) assert(code.includes(block), block);
 });

@@ -42,7 +42,7 @@ pub(crate) struct Import {
     #[arg(long)]
     format: Option<Format>,
     /// Mapping of CSV columns to fields: `Column=field;Column=field` (see
-    /// docs/guides/import.md)
+    /// docs/interfaces/import.md)
     #[arg(long)]
     map: Option<String>,
     #[command(flatten)]

@@ -16,7 +16,7 @@ use crate::{
 /// Send many writes from a file, up to 1,000 in one durable commit
 ///
 /// The file holds JSON: one write after another, a list of writes, or {"writes": [...]}.
-/// docs/guides/api.md describes a write. Each write succeeds or fails on its own. Exit code 1 means
+/// docs/interfaces/http.md describes a write. Each write succeeds or fails on its own. Exit code 1 means
 /// that some failed; the output names them. A write with an unknown field or a wrong type stops the
 /// command before its batch. After a lost response, a batch is sent again only if that is safe.
 #[derive(Debug, Args)]

@@ -3,7 +3,7 @@
 //!
 //! `protocol` reads commands and writes replies. A `connection` runs the commands that have arrived
 //! together in one read or one durable commit. `commands` and `pubsub` have their code, and
-//! `docs/reference/redis-commands.md` lists them.
+//! `docs/interfaces/redis.md` lists them.
 //!
 //! [`keyspace`] says what a command does with the stored data. The other modules only translate.
 

@@ -56,7 +56,7 @@ async fn a_card_is_not_written_under_a_header_that_it_would_ignore() {
             .body(card)
     };
     assert_eq!(send(put()).await.status(), 201);
-    // A condition with a tag tells how the card merges: see `docs/reference/carddav-server.md`.
+    // A condition with a tag tells how the card merges: see `docs/interfaces/carddav.md`.
     for (name, value) in HEADERS
         .into_iter()
         .filter(|(name, _)| !name.ends_with("-Match"))

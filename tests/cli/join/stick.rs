@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/operations/usb-leaf.md`, and the cases of its last section.
+//! Runs the commands of `docs/operations/fleet.md`, and the cases of its last section.
 
 use std::{fs, path::Path};
 
@@ -29,7 +29,7 @@ impl Sites {
 
     /// Runs the commands below a heading of the guide.
     async fn follow(&mut self, heading: &str) {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations/usb-leaf.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations/fleet.md");
         let guide = fs::read_to_string(path).expect("the guide exists");
         let (_, section) = guide.split_once(heading).expect("the heading exists");
         let block = section.split("```").nth(1).expect("it has commands");

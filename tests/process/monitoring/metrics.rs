@@ -216,7 +216,7 @@ fn check_names(scraped: &Scrape) {
     let wrong: Vec<_> = queries.difference(&names).collect();
     assert!(wrong.is_empty(), "no node has the metrics {wrong:?}");
 
-    let documentation = file("docs/reference/alerts.md");
+    let documentation = file("docs/operations/monitoring.md");
     let guide = file("docs/operations/monitoring.md");
     let documented = metrics_in(&format!("{documentation}\n{guide}"));
     let known = |name: &String| names.contains(name) || scraped.kinds.contains_key(name);
@@ -231,7 +231,7 @@ fn check_names(scraped: &Scrape) {
     for alert in alerts {
         assert!(
             documentation.contains(alert),
-            "docs/reference/alerts.md does not say what to do for {alert}"
+            "docs/operations/monitoring.md does not say what to do for {alert}"
         );
     }
 }

@@ -15,7 +15,7 @@ use crate::support::{
     wait::DEADLINE,
 };
 
-const PAGE: &str = include_str!("../../../docs/guides/undo.md");
+const PAGE: &str = include_str!("../../../docs/operations/undo.md");
 /// The addresses of the copy on the page.
 const COPY_HTTP: &str = "127.0.0.1:7811";
 const COPY_PEER: &str = "127.0.0.1:7911";

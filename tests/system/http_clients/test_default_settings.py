@@ -1,4 +1,4 @@
-"""Runs the daily operations of docs/guides/api.md with common HTTP clients and their defaults.
+"""Runs the daily operations of docs/interfaces/http.md with common HTTP clients and their defaults.
 
 Each client sends JSON in the way that its own documentation shows first.
 """
@@ -106,7 +106,7 @@ def first_event(command, env):
 
 
 def test_the_steps_cover_the_table_of_daily_operations():
-    introduction = (ROOT / "docs/guides/api.md").read_text().split("\n## ")[0]
+    introduction = (ROOT / "docs/interfaces/http.md").read_text().split("\n## ")[0]
     operations = re.findall(r"(?m)^\| `(.+?)` \|", introduction)
     assert len(operations) <= 25
     assert set(operations) == {operation for operation, *_ in STEPS}

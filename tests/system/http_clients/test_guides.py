@@ -37,7 +37,7 @@ def test_the_guide_prints_what_it_says(name, node, program, tmp_path):
 
 def test_a_reader_can_repeat_an_offline_edit_with_another_patch(node):
     require("curl", "curl")
-    page = (ROOT / "docs/guides/api-offline.md").read_text()
+    page = (ROOT / "docs/interfaces/http.md").read_text()
     setup, edit = re.findall(r"```sh\n(.*?)```", page, re.S)[:2]
     script = setup + edit + edit.replace("Analyst", "Pilot")
     script = re.sub(r"localhost:780\d", node.http, script)

@@ -86,7 +86,7 @@ def test_cargo_resolves_the_dependencies_that_the_guide_shows(tmp_path):
     (tmp_path / "grapevine").symlink_to(ROOT)
     run("cargo", "new", "--vcs=none", "project", cwd=tmp_path)
     manifest = tmp_path / "project/Cargo.toml"
-    dependencies = code_block("docs/guides/embedding.md", "toml")
+    dependencies = code_block("docs/interfaces/embedding.md", "toml")
     manifest.write_text(manifest.read_text().replace("[dependencies]\n", dependencies))
     tree = run("cargo", "tree", "--depth=1", cwd=manifest.parent).stdout
     assert tree.count(f"({tmp_path}/grapevine") == 4

@@ -1,4 +1,4 @@
-// Sends the commands of docs/reference/redis-commands.md with ioredis.
+// Sends the commands of docs/interfaces/redis.md with ioredis.
 // The arguments are the URLs of two nodes.
 const assert = require("node:assert/strict");
 const { readFileSync } = require("node:fs");

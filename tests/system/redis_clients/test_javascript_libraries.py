@@ -1,4 +1,4 @@
-"""The JavaScript libraries of docs/guides/redis.md. The scripts here have the assertions."""
+"""The JavaScript libraries of docs/interfaces/redis.md. The scripts here have the assertions."""
 
 from pathlib import Path
 

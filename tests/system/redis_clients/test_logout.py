@@ -1,4 +1,4 @@
-"""Checks the table of session libraries in docs/guides/redis.md.
+"""Checks the table of session libraries in docs/interfaces/redis.md.
 
 While two nodes are partitioned, a visitor logs out on one. Later, a request with the same cookie
 reaches the other. The session returns if the library has written it again.

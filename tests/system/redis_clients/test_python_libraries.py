@@ -1,4 +1,4 @@
-"""The Python libraries of docs/guides/redis.md. Each writes on one node and reads on another."""
+"""The Python libraries of docs/interfaces/redis.md. Each writes on one node and reads on another."""
 
 import re
 import sys
@@ -97,7 +97,7 @@ def test_the_flask_session_example_keeps_a_session_across_nodes(dev):
 
 def test_the_rate_limiter_of_the_guide_counts_the_attempts_on_both_nodes(urls):
     here, there = map(Redis.from_url, urls)
-    guide = (ROOT / "docs/guides/redis.md").read_text()
+    guide = (ROOT / "docs/interfaces/redis.md").read_text()
     names = {}
     exec(re.search(r"def is_allowed[^`]+", guide)[0], names)
     is_allowed = names["is_allowed"]

@@ -1,4 +1,4 @@
-"""The commands of docs/reference/redis-commands.md with redis-py."""
+"""The commands of docs/interfaces/redis.md with redis-py."""
 
 import re
 import time

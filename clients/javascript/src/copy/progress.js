@@ -1,4 +1,4 @@
-// The stored progress of the download of each scope. `docs/design/download.md` explains the states.
+// The stored progress of the download of each scope. `docs/design/local-copy.md` explains the states.
 
 import { rangeOf } from "./database.js";
 

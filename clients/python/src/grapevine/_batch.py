@@ -7,7 +7,7 @@ from uuid import uuid4
 
 
 class Write(TypedDict, total=False):
-    """One write of a batch. `docs/guides/api.md` lists the fields that each `op` takes."""
+    """One write of a batch. `docs/interfaces/http.md` lists the fields that each `op` takes."""
 
     collection: Required[Literal["contacts", "counters", "kv", "maps", "sets", "topics"]]
     op: Required[Literal["create", "delete", "increment", "patch", "post", "put", "reset"]]
@@ -29,7 +29,7 @@ class Write(TypedDict, total=False):
 
 
 class Edit(Write, total=False):
-    """An offline edit. `docs/guides/api-offline.md` describes the fields beside its write."""
+    """An offline edit. `docs/interfaces/http.md` describes the fields beside its write."""
 
     id: str
     at: int | str

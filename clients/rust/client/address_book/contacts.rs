@@ -258,7 +258,7 @@ impl Contacts<'_> {
         file.import(self.0, report).await
     }
 
-    /// Imports the cards of a small file (see `docs/guides/import.md`). Importing the same cards
+    /// Imports the cards of a small file (see `docs/interfaces/import.md`). Importing the same cards
     /// again changes nothing.
     ///
     /// If cancelled, a part of the data may have been written.

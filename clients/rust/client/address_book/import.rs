@@ -63,7 +63,7 @@ impl ContactsFile {
         }
     }
 
-    /// Maps CSV columns to fields: `Column=field;Column=field` (see `docs/guides/import.md`).
+    /// Maps CSV columns to fields: `Column=field;Column=field` (see `docs/interfaces/import.md`).
     #[must_use]
     pub fn with_map(mut self, map: impl Into<String>) -> Self {
         self.map = Some(map.into());

@@ -19,7 +19,7 @@ pub use grapevine_api::WriteResult;
 pub const MAX_BATCH: usize = 1_000;
 
 impl Client {
-    /// Sends up to [`MAX_BATCH`] writes in one durable commit. `docs/guides/api.md` describes the
+    /// Sends up to [`MAX_BATCH`] writes in one durable commit. `docs/interfaces/http.md` describes the
     /// format of a write. Returns the results in the same order.
     ///
     /// After a lost response, the batch is repeated if an idempotency key can cover all its writes,

@@ -2,7 +2,7 @@
 //! field `members` says who may use that folder (invariant 45).
 //!
 //! A key shows its folder, so a request reads only the guards of the keys that it names. Nothing
-//! lists the folders of a member. `docs/design/sharing.md` has the rules.
+//! lists the folders of a member. `docs/design/local-copy.md` has the rules.
 
 use core::fmt;
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Reads a whole file, one part at a time.
 //!
-//! A file is a row of key-values that a record names (`docs/guides/files.md`). Clients write and
+//! A file is a row of key-values that a record names (`docs/guides/local-copy.md`). Clients write and
 //! read the parts as ordinary key-values. So rights, quotas, backups and shards know nothing of it.
 
 use grapevine_api::FileInfo;

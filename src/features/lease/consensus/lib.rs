@@ -24,7 +24,7 @@
 //! * `leasing` takes the requests of every node, and `network` passes them to the leader.
 //!   `maintenance` spreads the ensembles to all members.
 //!
-//! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what
+//! `docs/interfaces/leases.md` has the promises, with their times. This crate must not know HTTP, what
 //! the data means, or who may use which lease.
 
 mod data;

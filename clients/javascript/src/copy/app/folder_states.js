@@ -1,4 +1,4 @@
-// The states of a followed folder, and their transitions. They are pure. `docs/design/download.md`
+// The states of a followed folder, and their transitions. They are pure. `docs/design/local-copy.md`
 // explains them.
 
 /** @import { ChangesPage } from "../../api.js" */

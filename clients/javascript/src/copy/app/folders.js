@@ -1,5 +1,5 @@
 // The shared folders that a copy follows. Each is one more scope for each collection, with its own
-// positions. `docs/design/download.md` explains the rules.
+// positions. `docs/design/local-copy.md` explains the rules.
 
 import { prefixRange, setKeyOf } from "../database.js";
 import { ROLES } from "../members.js";

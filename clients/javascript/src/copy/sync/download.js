@@ -1,5 +1,5 @@
 // The loop of a download: it reads the state, asks a node, and stores the step. Several tabs may run
-// it at once. `docs/design/download.md` explains it.
+// it at once. `docs/design/local-copy.md` explains it.
 
 import { throwIfAborted } from "../../platform.js";
 import { indexRange, prefixRange } from "../database.js";

@@ -1,4 +1,4 @@
-// The transitions of a download. They are pure. `docs/design/download.md` explains them.
+// The transitions of a download. They are pure. `docs/design/local-copy.md` explains them.
 
 import { rowKey } from "../database.js";
 import { isComplete, mayBeLost, omittedOf } from "../progress.js";
