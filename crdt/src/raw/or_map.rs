@@ -27,6 +27,20 @@
 //! - No field is named after a generation. So a key does not grow with its generations.
 //! - Generations and counts have their identity in the value, not in the dot of the cell. So a
 //!   rejoin can write the cell again under another dot.
+//!
+//! The metadata of a key is bounded, so the rules have these further exceptions:
+//!
+//! - Only a write to a path drops its oldest conflicts, so a merge of many replicas can leave more
+//!   than 100. A version names at most 128: with more, an edit keeps all that are conflicts when
+//!   it arrives. A version of 0.5.0 names none, so an edit with it settles them.
+//! - A key has the changed deadlines of its last 8 ended generations. All older ones share the
+//!   latest of their deadlines. A replica's increments of one number are in at most 16
+//!   generations, and older increments get the deadline of the next one.
+//! - Up to 64 offline edits wait to cancel data that has not arrived, unless the cluster secret
+//!   has changed since their clients read it. Up to 64 edits supersede others, until all members
+//!   have them. A further edit of either kind cancels only what its replica has.
+//! - If an offline edit arrives before the object that it changes, the old member stays on the
+//!   disk until the clean-up. Nobody can read it.
 
 mod clean_up;
 mod compaction;

@@ -1,4 +1,13 @@
 //! Edits of maps that clients made offline.
+//!
+//! Without a version, an edit cancels no value, and only the increments of replicas whose last
+//! increment is earlier than the edit. A patch that would remove a value is rejected, and new
+//! fields have no deadline. A put without a version is a creation: if somebody else has created
+//! the map too, the fields of both stay.
+//!
+//! A patch with a version expires with the map that its client had read. If that map had expired
+//! before the edit, and the node knows of no renewal, the patch begins a new map. An edit that is
+//! hidden inside a removed object becomes visible if a device creates that object again.
 
 use std::{borrow::Cow, sync::Arc};
 

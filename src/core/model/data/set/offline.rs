@@ -1,4 +1,6 @@
 //! Additions and removals that clients made offline.
+//!
+//! An addition joins the set that its node has when the edit arrives, and expires with it.
 
 use std::sync::Arc;
 
