@@ -16,14 +16,28 @@ PRELUDE = f"""
 curl() {{ command curl -sS --noproxy '*' --fail-with-body "$@"; }}
 trap 'echo {SEPARATOR}' DEBUG
 """
+# The parts of the manual that a reader runs in order: the page, the first heading, and the heading
+# that ends the part. Without the last, the part goes to the end of the page.
+PARTS = {
+    "api": ("interfaces/http.md", "The HTTP API"),
+    "api-offline": ("interfaces/http.md", "Write an offline client"),
+    "filters": ("guides/schemas.md", "Find records by their fields"),
+    "import-records": ("interfaces/import.md", "Import and export", "Import and export contacts"),
+}
 
 
-@pytest.mark.parametrize("name", ["api", "api-offline", "filters", "import-records"])
+def shell_blocks(page, first_heading, end_heading=None):
+    text = (ROOT / "docs" / page).read_text()
+    start = text.index(f"# {first_heading}\n")
+    end = text.index(f"# {end_heading}\n", start) if end_heading else None
+    return re.findall(r"```sh\n(.*?)```", text[start:end], re.S)
+
+
+@pytest.mark.parametrize("name", PARTS)
 def test_the_guide_prints_what_it_says(name, node, program, tmp_path):
     require("curl", "curl")
-    page = (ROOT / f"docs/guides/{name}.md").read_text()
     # A stream has no end.
-    blocks = [block for block in re.findall(r"```sh\n(.*?)```", page, re.S) if " -N " not in block]
+    blocks = [block for block in shell_blocks(*PARTS[name]) if " -N " not in block]
     script = re.sub(r"localhost:780\d", node.http, "".join(blocks))
     (tmp_path / "grapevine").symlink_to(program)
     env = ENVIRONMENT | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "GRAPEVINE_NODE": node.http}
@@ -37,8 +51,7 @@ def test_the_guide_prints_what_it_says(name, node, program, tmp_path):
 
 def test_a_reader_can_repeat_an_offline_edit_with_another_patch(node):
     require("curl", "curl")
-    page = (ROOT / "docs/interfaces/http.md").read_text()
-    setup, edit = re.findall(r"```sh\n(.*?)```", page, re.S)[:2]
+    setup, edit = shell_blocks(*PARTS["api-offline"])[:2]
     script = setup + edit + edit.replace("Analyst", "Pilot")
     script = re.sub(r"localhost:780\d", node.http, script)
     output = run("bash", "-ec", PRELUDE + script, env=ENVIRONMENT).stdout
