@@ -2,6 +2,9 @@
 //!
 //! Any record can name a file, because applications move and copy records. So each round collects
 //! some files, and then reads all records of the cluster.
+//!
+//! That a record has named a file is known only while its deletion is remembered, and not for
+//! records that have expired, or that 0.7.0 has deleted.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
