@@ -1,4 +1,7 @@
 //! `/v1/counters`: counters that every node can change at any time.
+//!
+//! The retry of a count with an idempotency key returns the first result, and does not check its
+//! conditions again.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! `/v1/topics` and `/v1/topics/{key}`: the list of topics, and how many messages each one keeps.
+//!
+//! The retention of a topic merges as one value. The entity tag of a topic covers only its
+//! retention, and not its messages.
 
 use axum::http::StatusCode;
 use grapevine_api::{Page, RetentionBody, TopicSettings};
