@@ -1,6 +1,7 @@
 /**
  * Hooks for React and React Native. Each one follows the copy of the nearest `CopyProvider`, and
- * renders its component again only when its own result changes.
+ * renders its component again only when its own result changes. On a server, importing them opens
+ * nothing.
  *
  * @module
  */
@@ -83,7 +84,9 @@ const useLive = ({ subscribe, getSnapshot }) =>
  */
 
 /**
- * Returns one field of a record for an input. Each call of `set` is saved.
+ * Returns one field of a record for an input. Each call of `set` is saved. If a node or the device
+ * refuses the value, it stays, `error` says why, and the field tries again. While `isSaving` is
+ * true, a reload would lose the last keys; `close` and `clear` of the copy wait for them.
  * @template {object} T
  * @template {FieldPath<T>} P
  * @param {Collection<T>} collection

@@ -21,6 +21,7 @@ import { formatJson, writeWhere } from "./util.js";
 
 /**
  * Returns the records of a query. Its functions may use the props and the state of the component.
+ * With a function as `filter` or `order`, it reads all that `where` matches, even with a `limit`.
  * @template {object} T
  * @param {Collection<T>} collection
  * @param {Query<T>} [query]

@@ -253,7 +253,9 @@
  * @property {string | string[]} [prefix] Copies only the keys that begin with one of these.
  * @property {Record<string, Where>} [where] Under each prefix, copies only the maps that match.
  * @property {string} [keepFollowedIn] The user's prefix as in `jwt_write`, such as `users/{sub}/`.
- *   The copy keeps the followed folders there, so that all devices of the user follow them.
+ *   The copy keeps the followed folders there, so that all devices of the user follow them. Each
+ *   `follow` is then a pending change of the set `<prefix>~followed`, which `list` leaves out. If
+ *   the JWT may not write that set, the copy logs an error, and keeps its folders to itself.
  * @property {number} [maxEntities] A collection with more under one prefix is not copied.
  * @property {number} [fileCacheBytes] The limit of the cache for files. The default is 256 MiB.
  * @property {number} [maxFileBytes] The limit of one file. The default is 256 MiB.
@@ -266,6 +268,7 @@
  * @property {boolean} isBehind True while the copy goes on with a node that lacks writes which
  *   another node had.
  * @property {number} deferred The number of large records that have not crossed a bad line yet.
+ *   They are missing or have their old value, even if the rest of their batch has arrived.
  * @property {string[]} tooLarge The keys of the records that no node can send.
  * @property {string[]} complete The collections that were copied to their end.
  * @property {string[]} partial The collections that have more entities than the copy may hold. The
@@ -305,7 +308,9 @@
  */
 /**
  * @typedef {object} FileStatus
- * @property {"waiting" | "uploading" | "on_its_way" | "here" | "failed"} state
+ * @property {"waiting" | "uploading" | "on_its_way" | "here" | "failed"} state With
+ *   `on_its_way`, this device fetches the file, or waits for its disk, a network or the sender.
+ *   With `failed`, a node or a firewall has refused it, or it cannot be fetched or stored.
  * @property {number} transferredBytes The progress of the upload or the download.
  * @property {Error & { kind?: string }} [error] Why the file waits or has failed.
  * @property {Blob} [blob] The content, if the device has it.

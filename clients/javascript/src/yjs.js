@@ -245,7 +245,8 @@ export class YjsProvider extends EventTarget {
 
   /**
    * Removes what the first `count` unstored updates delete from all segments that no node has. So a
-   * pasted secret is never sent, and a pasted photo blocks no later text.
+   * pasted secret is never sent, and a pasted photo blocks no later text. A document with
+   * `gc: false` keeps its deleted content, and sends it.
    * @param {Uint8Array} open The content of the open segment. It is returned without that too.
    * @param {number} count
    */

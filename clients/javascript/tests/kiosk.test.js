@@ -10,6 +10,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Grapevine, LocalCopy, sqliteStorage } from "../src/client.js";
 import { Cluster, Link, program, until } from "./cluster.js";
+import { guideBlocks } from "./guide.js";
 import { Database } from "./sqlite.js";
 
 const CLIENT = fileURLToPath(new URL("..", import.meta.url));
@@ -35,9 +36,8 @@ before(async () => {
   await mkdir(inProject("node_modules"));
   await symlink(CLIENT, inProject("node_modules/grapevine-client"));
   await copyFile(join(CLIENT, "../../examples/kiosk.mjs"), inProject("kiosk.mjs"));
-  const guide = await readFile(join(CLIENT, "../../docs/guides/local-copy.md"), "utf8");
   const env = { PATH: `${dirname(program)}:${process.env.PATH}`, GRAPEVINE_NODE: link.url, GRAPEVINE_TOKEN: admin.token };
-  for (const [, commands] of guide.matchAll(/```sh\n(.*?)```/gs))
+  for (const commands of guideBlocks("A kiosk in Node", "sh"))
     output = (await promisify(exec)(`set -e\n${commands}`, { cwd: cluster.directory, env })).stdout;
   token = (await readFile(inProject("kiosk.token"), "utf8")).trim();
 });

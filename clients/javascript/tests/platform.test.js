@@ -10,6 +10,7 @@ import { renderToString } from "react-dom/server";
 import { Grapevine, LocalCopy, sqliteStorage } from "../src/client.js";
 import { CopyProvider } from "../src/react.js";
 import { Cluster, Link } from "./cluster.js";
+import { guideBlocks } from "./guide.js";
 import { temporaryPath } from "./sqlite.js";
 
 /** @type {Cluster} */
@@ -37,9 +38,9 @@ test("the client loads without some web APIs, and a copy names all that it lacks
 test("the guide to phones quotes its example", () => {
   const read = (/** @type {string} */ path) => readFileSync(new URL(`../../../${path}`, import.meta.url), "utf8");
   const code = read("examples/phone/data.ts") + read("examples/phone/app.tsx").replace(/^ +/gm, "");
-  const blocks = [...read("docs/guides/local-copy.md").matchAll(/```tsx?\n(.*?)```/gs)];
+  const blocks = guideBlocks("On a phone", "tsx?");
   assert.equal(blocks.length, 3);
-  for (const [, block] of blocks) assert(code.includes(block), block);
+  for (const block of blocks) assert(code.includes(block), block);
 });
 
 for (const encryptionKey of [undefined, "a long random key"])

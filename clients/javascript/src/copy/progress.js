@@ -23,7 +23,11 @@ import { rangeOf } from "./database.js";
  * @typedef {Omitted & { name: "behind", base: Start | Reading | Current, since: string,
  *   awaited: string, isComplete: boolean, hasDoubtfulRows: boolean }} Behind
  */
-/** @typedef {{ name: "tooLarge", since: string, limit: number, excess: number, skipsRest: boolean }} TooLarge */
+/**
+ * @typedef {{ name: "tooLarge", since: string, limit: number, excess: number, skipsRest: boolean }} TooLarge
+ *   The scope starts again after `excess` deletions. An unfinished full read would list all other
+ *   records before those, so with `skipsRest` it asks for its pages under a prefix that no key has.
+ */
 /** @typedef {Start | Reading | Current | Behind | TooLarge} State */
 /**
  * @typedef {object} Progress

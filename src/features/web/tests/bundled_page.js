@@ -5,6 +5,7 @@ import { readFile, symlink, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
+import { guideBlocks } from "../../../../clients/javascript/tests/guide.js";
 
 const root = resolve(import.meta.dirname, "../../../..");
 const CONFIG = `export default {
@@ -15,8 +16,7 @@ const CONFIG = `export default {
 
 /** Returns the code of the guide to the local copy. It opens the node that the page has after its `#`. */
 export async function guideCode() {
-  const guide = await readFile(join(root, "docs/guides/local-copy.md"), "utf8");
-  const [setup, hooks, longList] = [...guide.matchAll(/```tsx?\n(.*?)```/gs)].map((match) => match[1]);
+  const [setup, hooks, longList] = ["Open a copy", "In React", "A long list"].map((title) => guideBlocks(title, "tsx?")[0]);
   return setup.split("await notes.create")[0].replace('"localhost:7801"', "location.hash.slice(1)") + hooks + longList;
 }
 

@@ -46,11 +46,13 @@ import { parseQuery, Selection } from "./selection.js";
  * @template T
  * @typedef {object} Query Its functions must depend only on the records, and not change them.
  * @property {Partial<Record<FieldPath<Stored<T>>, Comparison>>} [where] Comparisons that must all
- *   hold. Unlike `filter`, they can use an index.
- * @property {(record: Stored<T>) => unknown} [filter]
+ *   hold. Unlike `filter`, they can use an index. An unknown operator or `undefined` is a
+ *   `TypeError`.
+ * @property {(record: Stored<T>) => unknown} [filter] If it throws, the error is reported, and that
+ *   record is left out.
  * @property {FieldPath<Stored<T>> | ((one: Stored<T>, other: Stored<T>) => number)} [order]
  *   A field, or a function as for `sort`. Strings that begin with a date come first, and the others are
- *   sorted with `Intl.Collator`. The id decides between equal records.
+ *   sorted with `Intl.Collator`. The id decides between equal records. Ids sort as with `<`.
  * @property {boolean} [descending]
  * @property {number} [limit]
  * @property {Stored<T> | null} [after] The result begins behind this record, even if it has changed since.
@@ -60,6 +62,7 @@ import { parseQuery, Selection } from "./selection.js";
  * @typedef {object} CollectionOptions
  * @property {readonly (FieldPath<T> | "_updatedAt")[]} [indexes] A `where` on one of these fields
  *   reads only the records that can match, and an `order` with a `limit` only those of its page.
+ *   Tabs may declare different indexes. One that no tab has declared for 30 days is not maintained.
  * @property {boolean} [subfolders] With `false`, queries leave out the ids that contain a `/`.
  */
 /** @typedef {{ value: unknown, at: string | null }} ConflictValue */

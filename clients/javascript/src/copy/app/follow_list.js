@@ -2,6 +2,9 @@
 //
 // A set has no conflicts, and is in no collection of records. It lies directly in the user's prefix,
 // and so in no folder: whoever could write it could push a folder onto the user's devices.
+// If one device follows a folder while another unfollows it, the folder stays.
+//
+// Only `follow` checks the limit of readable folders, so those of other devices can exceed it.
 
 import { editsOf, MEMBER_SEPARATOR, prefixRange } from "../database.js";
 import { editedMember, isRemoval } from "../edits.js";

@@ -95,6 +95,10 @@ export class Form {
    * Stores those of `changes` that differ from `value`, so you can pass all fields or a few. A single
    * value is also stored if the record has another one by now. A value that somebody else has written
    * since the reading gives a conflict. Resolves when the change is on the disk of this device.
+   *
+   * The saves of one copy replace each other without a conflict. `undefined` removes no value that
+   * this form has not read. With `$replace`, such a value becomes a conflict, or can stay if a
+   * change of one member of the object is pending.
    * @param {Changes<T>} changes
    * @param {{ delayMs?: number }} [options] The copy waits this long for more saves before it sends.
    * @returns {Promise<void>}

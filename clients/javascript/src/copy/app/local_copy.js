@@ -130,7 +130,9 @@ export class LocalCopy extends EventTarget {
   }
 
   /**
-   * Lets others use one of the user's folders. Like any edit, it works without a network.
+   * Lets others use one of the user's folders. Like any edit, it works without a network. The role
+   * of each member is a pending change of its own. A guard that is set aside as `deleted` comes
+   * back without its members.
    * @param {string} prefix The folder, such as `users/ann/boards/7/`.
    * @param {string} member A claim of their JWT and its value, such as `email:bob@example.org`.
    * @param {FolderRole} role With `own`, they read all, and write only under
@@ -233,7 +235,9 @@ export class LocalCopy extends EventTarget {
 
   /**
    * Stores up to 1,000 edits together: this device, and later a node, takes all of them or none.
-   * If `build` throws, nothing is stored. Reads do not see the edits until this resolves.
+   * If `build` throws, nothing is stored. Reads do not see the edits until this resolves. A count
+   * never applies twice. If it is refused after a lost response, the counter shows the value of the
+   * nodes, which may contain it.
    * @param {(batch: import("./batch.js").Batch) => unknown} build It may be asynchronous.
    * @returns {Promise<void>}
    */
@@ -269,7 +273,11 @@ export class LocalCopy extends EventTarget {
     return this.#session.changeQueue((tables) => discard(tables, change, options?.with));
   }
 
-  /** Sends a change that was refused or is set aside. @param {PendingChange} change */
+  /**
+   * Sends a change that was refused or is set aside, as a new edit of a refused record also does.
+   * The change keeps its time, unless it was `lost`.
+   * @param {PendingChange} change
+   */
   retry(change) {
     return this.#session.changeQueue((tables) => retry(tables, change));
   }
@@ -310,6 +318,9 @@ export class LocalCopy extends EventTarget {
   /**
    * Signs the user out in all tabs, and deletes their copied data. Pending changes
    * stay for their next sign-in. The copy goes on when the client gets a token.
+   *
+   * With an empty token, a copy refuses edits if it has had a user, if a node has asked for a
+   * token, or if `token` is a function and the copy has never synchronized without one.
    */
   clear() {
     return this.#session.signOut("clear");

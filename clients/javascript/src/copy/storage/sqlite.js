@@ -53,7 +53,8 @@ function turnsOf(database) {
 
 /**
  * Returns a `storage` for `LocalCopy.open`. Several copies and processes can share the file.
- * @param {SqliteDriver | ExpoDatabase} database An open connection. Run no statements of your own on it.
+ * @param {SqliteDriver | ExpoDatabase} database An open connection. Run no statements of your own
+ *   on it, because they could become part of the copy's transactions.
  * @returns {CopyStorage}
  */
 export function sqliteStorage(database) {
