@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/operations/fleet.md`, and the cases of its last section.
+//! Runs the commands for a USB stick in `docs/operations/fleet.md`, and the cases that it names.
 
 use std::{fs, path::Path};
 

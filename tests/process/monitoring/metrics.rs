@@ -217,13 +217,12 @@ fn check_names(scraped: &Scrape) {
     assert!(wrong.is_empty(), "no node has the metrics {wrong:?}");
 
     let documentation = file("docs/operations/monitoring.md");
-    let guide = file("docs/operations/monitoring.md");
-    let documented = metrics_in(&format!("{documentation}\n{guide}"));
+    let documented = metrics_in(&documentation);
     let known = |name: &String| names.contains(name) || scraped.kinds.contains_key(name);
     let invented: Vec<_> = documented.iter().filter(|name| !known(name)).collect();
     assert!(
         invented.is_empty(),
-        "the pages on monitoring describe {invented:?}, which no node has"
+        "the page on monitoring describes {invented:?}, which no node has"
     );
     let alerts = alerts
         .lines()

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations/fleet.md behind its firewall, with nginx and a proxy."""
+"""Runs "Start a fleet" of docs/operations/fleet.md behind its firewall, with nginx and a proxy."""
 
 import re
 import shutil
@@ -12,7 +12,8 @@ from support.tools import ROOT, require
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_root]
 
-GUIDE = (ROOT / "docs/operations/fleet.md").read_text()
+PAGE = (ROOT / "docs/operations/fleet.md").read_text()
+GUIDE = PAGE.split("\n## Start a fleet\n")[1].split("\n## ")[0]
 NAMES = ["hub1", "hub2", "office", "shop1", "shop2", "proxy"]
 IPS = {name: f"10.0.0.{number}" for number, name in enumerate(NAMES, 2)}
 # The words of the guide's table of ports. shop2 reaches only its proxy.

@@ -14,6 +14,7 @@ import pytest
 
 from support.hosts import READY, Host
 from support.namespaces import private_mounts, private_network
+from support.nodes import retry
 from support.sandbox import shell, until
 from support.tools import ROOT, require
 
@@ -114,11 +115,19 @@ def sniffing(path):
             process.kill()
 
 
-def follow(page, machines):
-    """Runs the blocks of a guide that name their machine. Returns the output of the last."""
+def blocks(page, heading):
+    """Returns the machine and the script of each block in a section that names its machine."""
     guide = (ROOT / "docs/operations" / page).read_text()
+    section = guide.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    found = re.findall(r"(?s)```sh\n# On (\w+)\n(.*?)```", re.sub(r"(?m)^ +", "", section))
+    assert found, f"{heading} in {page} has no commands"
+    return found
+
+
+def follow(page, heading, machines):
+    """Runs the blocks of a section on their machines. Returns the output of the last."""
     output = ""
-    for name, block in re.findall(r"(?s)```sh\n# On (\w+)\n(.*?)```", guide):
+    for name, block in blocks(page, heading):
         script = block.replace("INVITATION", "".join(re.findall(r"gvinvite1_\S+", output)))
         # This stands for the second terminal.
         background = rf"\g<0> >/dev/null 2>>node.log & echo $! >pid\n{READY}"
@@ -128,9 +137,53 @@ def follow(page, machines):
 
 def test_the_guide_starts_three_machines_that_have_no_warning(machine):
     hubs = {name: machine(name) for name in ("hub1", "hub2", "hub3")}
-    output = follow("cluster.md", hubs)
+    output = follow("cluster.md", "Start a cluster", hubs)
     assert all(name in output for name in hubs)
     assert [hub.status()["warnings"] for hub in hubs.values()] == [[], [], []]
+
+
+def test_the_remote_client_of_the_guide_outlasts_a_hub(machine):
+    hubs = {name: machine(name) for name in ("hub1", "hub2", "hub3")}
+    desk = machine("desk")
+    follow("cluster.md", "Start a cluster", hubs)
+    (_, on_hub), (_, on_desk) = blocks("cluster.md", "Connect a client")
+    hubs["hub1"].run(on_hub)
+    desk.run(f"cp {hubs['hub1'].home}/desk.token .")
+    for number, (name, hub) in enumerate(hubs.items(), 1):
+        desk.run(f"cp {hub.home}/.config/grapevine/cert.pem {name}.pem")
+        desk.run(f"echo 10.8.0.{number} {name} >>hosts")
+    (desk.home / "script").write_text(on_desk)
+    run = "unshare --mount sh -ec 'mount --bind hosts /etc/hosts; . ./script'"
+    assert desk.run(run).split()[-1] == "hello"
+    hubs["hub1"].stop("KILL")
+    assert desk.run(run).split()[-1] == "hello"
+
+
+@pytest.mark.slow
+def test_an_absent_clinic_returns_by_the_steps_of_the_guide(machine):
+    hub, clinic = machine("hub1"), machine("clinic")
+    hub.run("grapevine init --max-offline-s 10")
+    hub.serve(wait=READY)
+    clinic.serve(f"--join {hub.invite('--leaf clinic --write clinics/clinic/')}", READY)
+    clinic.run("ip link set eth0 down")
+    clinic.stop()
+    clinic.serve()
+    for node in hub, clinic:
+        node.run(f"""grapevine map put clinics/clinic/ann '{{"seen_at": "{node.name}"}}'""")
+    retry("the eviction", lambda: "absent for" in hub.run("grapevine cluster status"), 120)
+
+    clinic.run("ip link set eth0 up")
+    output = follow("fleet.md", "Return after a long absence", {"hub1": hub, "clinic": clinic})
+    assert re.search(r"clinic +leaf +ok", output)
+    assert re.search(r'clinics/clinic/ann .* seen_at +"?hub1"? +"?clinic', output)
+
+
+@pytest.mark.slow
+def test_the_commands_on_sharding_run_in_order_and_keep_a_key(machine):
+    host = machine("host")
+    page = (ROOT / "docs/operations/sharding.md").read_text()
+    script = "".join(re.findall(r"(?s)```sh\n(.*?)```", page))
+    assert host.run(f"export TMPDIR=$PWD\n{script}").count("hello") == 2
 
 
 def test_nothing_of_the_guide_crosses_the_line_in_clear(machine):
@@ -138,7 +191,7 @@ def test_nothing_of_the_guide_crosses_the_line_in_clear(machine):
     desk = machine("desk")
     capture = desk.home / "line"
     with sniffing(capture):
-        follow("cluster.md", hubs)
+        follow("cluster.md", "Start a cluster", hubs)
         setup = hubs["hub1"].home / ".config/grapevine"
         desk.run(f"cp {setup}/cert.pem {setup}/admin.token .")
         hosts = "unshare --mount sh -ec 'mount --bind hosts /etc/hosts; . ./script'"
@@ -219,7 +272,7 @@ def test_a_restored_hub_takes_the_place_of_the_lost_one_and_its_leaf_syncs(machi
     # A real replacement takes longer than the shop remembers the old hardware address.
     shop.run("ip neighbour flush all")
     new.run(f"cp {lost.home}/monday.backup .; cp {lost.home}/{SECRET} secret")
-    follow("backups.md", {"hub1": new})
+    follow("backups.md", "Restore a node", {"hub1": new})
     assert [new.get(key) for key in ("before", "after", "offline")] == ["1", "2", "3"]
     members = [(member["name"], member["alive"]) for member in new.status()["members"]]
     assert members == [("office", True), ("shop", True)]
@@ -269,7 +322,7 @@ def test_a_leaf_whose_address_changes_syncs_again_within_seconds(machine):
 def test_nodes_find_each_other_after_all_addresses_have_changed(machine):
     nodes = {name: machine(name) for name in ("hub1", "hub2", "hub3", "leaf", "late")}
     hub1, late = nodes["hub1"], nodes.pop("late")
-    follow("discovery.md", nodes)
+    follow("cluster.md", "Find nodes on a LAN", nodes)
     nodes["hub3"].serve(f"--join {hub1.invite('--hub hub3')}", READY)
     nodes["leaf"].serve(f"--join {hub1.invite('--leaf leaf')}", READY)
     old_invitation = hub1.invite("--leaf late")
@@ -338,7 +391,7 @@ def test_the_first_hub_begins_no_second_cluster_after_the_loss_of_its_data(machi
 
 def test_a_flood_of_announcements_takes_no_memory_and_ends_no_link(machine):
     hubs = {name: machine(name) for name in ("hub1", "hub2")}
-    follow("discovery.md", hubs)
+    follow("cluster.md", "Find nodes on a LAN", hubs)
     hub, attacker = hubs["hub1"], machine("attacker", "10.8.0.9")
     hub.run("grapevine cluster wait --members 2")
 
