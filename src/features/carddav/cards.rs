@@ -1,4 +1,9 @@
 //! The address book for programs that synchronize it as cards.
+//!
+//! A card is accepted whenever possible. If it has the `UID` of another card, the same person is
+//! merged into that card, and another person gets a new `UID`. If its `UID` has changed, an edit
+//! keeps the old one, and another person gets a new card. A group under the name of a contact gets
+//! a new card. A person under the name of a group only renames the group.
 
 use grapevine_contacts::{
     CardVersion, ContactReply,

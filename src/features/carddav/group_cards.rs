@@ -1,5 +1,13 @@
 //! The cards of groups, as address book programs write them. Their members are the contacts in the
 //! group.
+//!
+//! A card can name a member that does not exist, which joins when it is created, imported or
+//! restored. A new card with the name of a group from the page takes over its members. A deleted
+//! group gets its members back when it is restored or edited, but restoring a member does not
+//! restore the group.
+//!
+//! For 30 days after a rename, the old name still stands for the group in `CATEGORIES`, and in each
+//! offline edit made before then. On the page and in the API, it makes a new group.
 
 use std::collections::{BTreeMap, BTreeSet};
 

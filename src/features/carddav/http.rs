@@ -14,6 +14,10 @@
 //! | `/dav/contacts/NAME` | a card |
 //!
 //! This module must not know the store, nor how a request arrives.
+//!
+//! Refusals are XML, but timeouts and unconfirmed writes are problems in JSON. `PROPFIND` of the
+//! list of address books needs `Depth: 0` or `1`. If a merged card differs from the one that was
+//! sent, the response has no `ETag`, so that the program fetches it.
 
 mod handler;
 mod multistatus;

@@ -3,6 +3,10 @@
 //! `--type` decides first, then a schema, and then the cells of the column. Other cells never decide
 //! what `1.250` means, because one user's value would then change another's. They can only stop the
 //! import until a flag decides.
+//!
+//! In an export, whose first column is `_id`, all spaces stay, and a text such as `1,5` or
+//! `31.12.2019` stays a text unless a flag or a schema says otherwise. The column of `--key` has
+//! numbers only if all are whole and have no sign.
 
 use std::{borrow::Cow, collections::BTreeSet};
 

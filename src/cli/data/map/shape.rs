@@ -1,4 +1,8 @@
 //! Finds the header of a table, and the rows below it that hold records.
+//!
+//! The header is the first row that is about as full as the others, or else the one with the name
+//! of `--key`. Empty rows are skipped, and a row may lack its last cells. A quote that is never
+//! closed stops the import.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,6 @@
 //! The names of the fields of a hash, which can be any bytes.
+//!
+//! A name that is not UTF-8 is stored in unpadded base64url, so it has at most 752 bytes.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 

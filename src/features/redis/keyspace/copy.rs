@@ -1,5 +1,9 @@
 //! Writes to one key what other keys show. The target gets ordinary new writes, so it merges as if
 //! a client had written them.
+//!
+//! A copy always takes one commit. So it is refused if it would write more than 10,000 members or 8
+//! MiB of them, or delete more than fits in one commit. If two separated nodes store a result in
+//! the same set, it gets the members of both.
 
 use bytes::Bytes;
 use grapevine_model::{

@@ -2,6 +2,8 @@
 //!
 //! It deletes what this node has observed, page by page. Counters, keys that are bound to a lease,
 //! topics and contacts stay.
+//!
+//! The client gets its reply at the end, also with `ASYNC`.
 
 use grapevine_crdt::raw::OrMapView;
 use grapevine_model::{

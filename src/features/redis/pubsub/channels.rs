@@ -3,6 +3,11 @@
 //!
 //! A client hears the messages that arrive while it is subscribed. One that reads too slowly is
 //! disconnected.
+//!
+//! The topic has the name of the channel, cut after 128 bytes and escaped if needed. Such a message
+//! names its channel in the field `channel`. A topic keeps 100,000 published messages. The author
+//! is the name from `CLIENT SETNAME`, or `redis`. With a limited access token, it is the name of
+//! that token.
 
 use std::sync::Arc;
 

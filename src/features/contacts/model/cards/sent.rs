@@ -2,6 +2,10 @@
 //!
 //! A program sends a refused card again and again, and some download nothing until it is accepted.
 //! So this module repairs what an import would reject.
+//!
+//! A card without a name is called "(no name)". A line that is not UTF-8 is read as Windows-1252,
+//! and one that is no property is kept in `X-GRAPEVINE-UNREADABLE`. A property above the limits
+//! leaves the stored value unchanged, and `X-GRAPEVINE-OMITTED` says why.
 
 use encoding_rs::WINDOWS_1252;
 use grapevine_crdt::raw::{Entity, LwwMapView};
