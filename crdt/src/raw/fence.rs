@@ -11,6 +11,10 @@
 //!
 //! Source: Baquero, Almeida, Cunha, Ferreira, "Composition in State-based Replicated Data Types"
 //! (2017).
+//!
+//! Any two fences must be comparable, so all leases share one sequence of fencing tokens. The first
+//! write of a new holder writes all fields again. A deleted key keeps one small cell for ever, to
+//! remember its fence.
 
 use serde::{Deserialize, Serialize};
 

@@ -5,6 +5,9 @@
 //!
 //! That a record has named a file is known only while its deletion is remembered, and not for
 //! records that have expired, or that 0.7.0 has deleted.
+//!
+//! The job waits for the writes of all members, and measures ages by confirmed time. It reads the
+//! records twice, because a record can move to an earlier key during a scan.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -11,6 +11,9 @@
 //!   has rejoined from a full bundle of the office. Only the own writes of a leaf with a key are
 //!   taken at once, because that file may be their last copy.
 //! * *Digests* show if the two sites have different data although they have the same writes.
+//!
+//! A site that returns from an eviction cannot wait until a member has its member list, because a
+//! round trip takes days. So it rejoins again from each further bundle that lists it as evicted.
 
 use std::{
     collections::BTreeSet,

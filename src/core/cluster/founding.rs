@@ -8,6 +8,10 @@
 //! A new node without seeds is *standalone*: it works as a cluster of one, but founds that cluster
 //! only when it meets another node. A package starts a node before the operator has set its seeds,
 //! and such a node must still wait for them.
+//!
+//! With discovery, neither seeds nor found addresses found a cluster: two new nodes cannot know
+//! that their cluster is just switched off. `init` leaves the file `first_start` in the setup
+//! directory, and only the start that removes it founds one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

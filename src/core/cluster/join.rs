@@ -2,6 +2,10 @@
 //!
 //! The request follows the handshake, so it cannot be replayed, and a key that is stolen later does
 //! not decrypt it. A hub counts keys and not requests, so the new node can repeat it at any hub.
+//!
+//! The new node tries its seeds without a limit while no hub responds. If a hub does not know the
+//! invitation, it tries all seeds for a while, because the invitation may be on its way. It stops
+//! if the invitation is used, expired or revoked, or if no seed has its hubs' key.
 
 use std::{io, time::Duration};
 

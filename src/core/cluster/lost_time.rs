@@ -4,6 +4,13 @@
 //! records are then dated too early, and a retry on another node would look like a new request. The
 //! node learns of the pause when it meets a peer again. It must correct the records before it sends
 //! them, because a peer deletes expired records.
+//!
+//! The export of a bundle always makes the records since the last message from a hub undated. The
+//! records of a node that has restarted are undated too, until another hub agrees with its clock,
+//! or a leaf if it is the only hub. Only its writer can tell the age of an undated record, and only
+//! until its confirmed time jumps. Otherwise each request with that key is a retry while the record
+//! exists. A node deletes the record after it has had it for the lifetime of its key, in running
+//! time.
 
 use std::{convert::Infallible, ops::ControlFlow};
 

@@ -8,6 +8,10 @@
 //! counts as a member. A tombstone counts only once the version vector covers it. The member list
 //! arrives in parts, so the tombstone of an incarnation can arrive before the entry of the next
 //! one. Without this rule, garbage collection would then wait for neither.
+//!
+//! The list ignores an entry in which a leaf calls itself a hub, or has the name or the store of
+//! another node. Only the eight newest entries of a leaf count. A directory that joins under
+//! another name gets a new store id, and its earlier member stays until it is evicted.
 
 mod absence;
 mod eviction;

@@ -9,6 +9,9 @@
 //! [`RegistrySnapshot::conflicts`] reports it.
 //!
 //! This module must not know how a request has arrived.
+//!
+//! The uses of an invitation are the keys that name it. A revocation records their number, so a
+//! later use on another hub is detected without a clock.
 
 mod admin;
 mod bundle_grant;

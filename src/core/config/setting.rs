@@ -1,4 +1,7 @@
 //! One setting, and the macro that declares a struct of settings.
+//!
+//! The libraries `confique` 0.5 and `figment` 0.10 make no flags, and their errors print a secret
+//! that was put into the wrong setting.
 
 use serde_json::Value;
 

@@ -7,6 +7,13 @@
 //! Requests try the source first, so clients without a session read their own writes.
 //!
 //! Invariant 23: a known vector falls only in `KnownCut::lower`, between two incarnations.
+//!
+//! If it fell within one, a checkpoint could cover a write that a later position lacks, and the
+//! client would never get it. So if a replica fails with known writes that no other replica has,
+//! the coordinator begins a new incarnation. Clients may then get changes twice, and older values.
+//!
+//! The coordinator asks the replicas for their vectors only on demand, because constant polling
+//! would grow with the square of the cluster.
 
 use std::{
     fmt,

@@ -7,6 +7,12 @@
 //! Invariants: a store confirms the whole version vector that the deciding replica had in the
 //! partition, not only the new dots. So a request that changes nothing, such as a retry, waits for
 //! the earlier write that made it unnecessary. A write that is not confirmed is never undone.
+//!
+//! Confirmations count by store id, so a node that restarts never counts twice.
+//!
+//! Limit: with a layout, a request that sends no write asks a replica for the vector afterwards. If
+//! its route has changed to another replica by then, that vector may lack what the request has
+//! read.
 
 pub(crate) mod confirm;
 pub(crate) mod relayed;

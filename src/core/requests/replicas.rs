@@ -5,6 +5,8 @@
 //! [`ReplicaSwitch`] is the only place that chooses between the two.
 //!
 //! The interface has four parts, one for each of its users.
+//!
+//! The switch chooses for each request, because a running node can get its first layout.
 
 use std::{
     collections::{BTreeMap, VecDeque},

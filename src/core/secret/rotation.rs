@@ -8,6 +8,9 @@
 //! | 1 | `OLD NEW retired:OLD` |
 //! | 2 | `NEW OLD retired:OLD` |
 //! | 3 | `NEW retired:OLD` |
+//!
+//! Open links stay during a rotation: from the second round on, they count as links with the new
+//! secret. A change by hand closes them.
 
 use serde::{Deserialize, Serialize};
 

@@ -4,6 +4,9 @@
 //! Invariant 25: it refuses a base that lacks deletions which it may have collected.
 //! Invariant 26: an entity is skipped as sent only if the same replica read the earlier pages of
 //! its partition from the same base.
+//!
+//! Without these rules, a new position could cover a write that was never sent, an old value could
+//! replace a newer one, or the client could miss a deletion.
 
 use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 

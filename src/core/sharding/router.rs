@@ -1,4 +1,8 @@
 //! Chooses the replica that serves a partition for this coordinator.
+//!
+//! The router prefers an owner to a former owner, and then itself, its own zone, and the order of
+//! the layout. Each node announces its own health, because only it can tell a slow disk from a slow
+//! request.
 
 use std::{sync::Arc, time::Duration};
 

@@ -4,6 +4,9 @@
 //! writer thread must not wait for other nodes. So such a write is undone if it misses a row, and
 //! runs again in the next commit, after the row is fetched. Changes to other entities go back to
 //! the coordinator as *follow-ups*.
+//!
+//! An unreachable partition counts as empty. So the write of a contact succeeds, but may create a
+//! second group with the same name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

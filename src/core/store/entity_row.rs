@@ -9,6 +9,8 @@
 //! are longer than most values, and LZ4 stores them once.
 //!
 //! Hashes, limits, quotas and budgets count the plain row. So compression changes no result.
+//!
+//! The rows of 0.5.0 are all plain. They stay so until their entity changes, or `compact` runs.
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, Field, FieldKey};

@@ -3,6 +3,9 @@
 //! A write usually changes few fields. So the memtable keeps the entity decoded, and a new version
 //! shares the other fields with the version before. The hash and the length of the row are sums
 //! over the fields, so a write encodes only those that it changes.
+//!
+//! A decoded entity takes about five times the size of its plain row. A flush moves it to a cache,
+//! which lasts until the next flush. After that, the first request decodes the row again.
 
 use std::collections::BTreeSet;
 

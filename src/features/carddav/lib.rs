@@ -4,6 +4,9 @@
 //! the address book, `command` has their writes, and [`http`] speaks the protocol.
 //! How the edit of a card merges is a rule of
 //! contacts: see [`grapevine_contacts::cards`].
+//!
+//! The library `dav-server` 0.11 does not fit. It has no `sync-collection`, and rejects a stale
+//! edit before we could merge it.
 
 mod card_reading;
 mod cards;

@@ -4,9 +4,13 @@
 //! A [`KeysCommand`] takes effect as a whole, except that it shrinks large sets before it deletes
 //! them. Its operations run in order, and nothing comes between them. Those that only read also run
 //! on a snapshot, without a write. `lookup` looks for a key in all collections, `operation` changes
-//! it, and `query` reads it. `docs/design/requests.md` has the rules.
+//! it, and `query` reads it. `docs/design/requests.md` has the reasons.
 //!
 //! `SharedCommits` commits the commands of all clients together.
+//!
+//! If several collections have a key, the latest write is visible. A set has the time of its first
+//! member. A counter has no time: it is visible only if there is nothing else, and stays until the
+//! whole key is deleted.
 
 mod audit;
 mod command;

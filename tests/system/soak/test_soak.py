@@ -4,6 +4,9 @@ It needs Linux, and takes two hours. Version vectors grow with the first 64 cras
 and then share their memory. So a warm-up has one crash in each minute, and the verdict leaves it
 out. Even a short run needs four minutes of it, because the number of tombstones grows until then.
 
+A leak of less than 0.3 MiB a minute can pass the limits. The load has pauses, and uses a fixed set
+of counters, groups and fenced keys.
+
 $SOAK_GRAPEVINE        An optimized program. By default, the tests make a release build.
 $SOAK_WARM_UP_MINUTES  The length of the warm-up. The default is 75.
 $SOAK_MINUTES          The judged time after the warm-up, at least 3. The default is 45.

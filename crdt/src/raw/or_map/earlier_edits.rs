@@ -3,6 +3,11 @@
 //! For example, replica A stores a creation, and its response is lost. The client corrects that edit,
 //! which gets a new id, and then deletes the map on replica B. No version names the write of A. But
 //! its edit marker names the client, so a cancellation can name a range of those markers.
+//!
+//! While a map has such a cancellation, each removal of that client gets one too. A node writes
+//! tombstones for the hidden values at once, because their markers may go before the cancellation
+//! does. Stamps are exempt, or a user could cancel the stamp of an own edit and keep its other
+//! effects.
 
 use std::{collections::BTreeSet, ops::Range};
 

@@ -3,6 +3,10 @@
 //! A value keeps its dot, so concurrent removals still cancel it. Each replica erases when it has
 //! both the value and the mask, so replicas with the same writes have the same bytes. No view reads
 //! a masked member, so erasing changes no result.
+//!
+//! The masks that 0.7.0 and earlier have stored only hide, until the clean-up writes them again. A
+//! mask can arrive before its value, so only the clean-up drops a value that another replica's mask
+//! names.
 
 use std::collections::{BTreeMap, BTreeSet};
 

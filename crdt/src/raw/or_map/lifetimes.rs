@@ -2,6 +2,12 @@
 //!
 //! Each value and increment carries the deadline that its writer knew. [`Lifetimes`] overrides it,
 //! so a change of a lifetime writes no data.
+//!
+//! An exact record would grow without limit. Suppose that replica A creates a key many times, and
+//! ends some generations by a delete and others by expiry. B is cut off during one of them, and
+//! increments the key. That increment must stay after a delete, but not after an expiry, so A would
+//! have to remember how each generation ended. So old generations share their latest deadline,
+//! which is still right for a rate limiter.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,9 @@
 //! A slot of an observed-reset counter: the increments of one replica to one number.
 //!
 //! [`Count`] has the merge rule. This module adds runs, so that old increments can expire.
+//!
+//! A put or a delete cancels the increments that it has seen even if it loses to a later put.
+//! Otherwise these increments would come back.
 
 use serde::{Deserialize, Serialize};
 

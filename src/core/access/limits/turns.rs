@@ -2,6 +2,13 @@
 //!
 //! The cost of an operation is known only afterwards. So the node measures it, and lets the next
 //! operations of that user wait. The other clients have the thread meanwhile.
+//!
+//! A small credit lets ordinary requests pass without a wait. The log, the flush and the pushes
+//! serve many clients at once, so a user pays for them by the byte. A user who is alone gets two
+//! thirds of the writer, and not all of it, because the other nodes repeat its writes.
+//!
+//! With a layout, a replica returns the remaining writes of a long batch to the coordinator, which
+//! sends them again. So a busy user does not make the replica look dead.
 
 use std::{
     future::poll_fn,

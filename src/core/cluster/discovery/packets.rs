@@ -4,6 +4,9 @@
 //! that address. The key comes from the public half of the hubs' key, which every member and every
 //! invitation has, and which a routine change of the secret keeps. So a stranger learns neither the
 //! cluster nor the node from it, and cannot announce another address.
+//!
+//! A stolen leaf has the key of the tags. Its flood can fill the table of found addresses, but
+//! displaces none.
 
 use std::net::SocketAddrV4;
 

@@ -1,4 +1,8 @@
 //! The time of the driver, and whether the peers agree with it.
+//!
+//! A leaf whose clock is off by more than half of `max_clock_skew_ms` takes an offset from its hub.
+//! That hub must have proved its key, and must agree with most hubs or be the only one. The offset
+//! ends with the process, or when somebody corrects the clock of the machine.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},

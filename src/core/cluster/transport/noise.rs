@@ -2,6 +2,8 @@
 //!
 //! Two hubs use `NNpsk0` with the cluster secret. A leaf, or a node that joins, uses `IK` with its
 //! own key and the public key of the hubs. The prologue is the name of the cluster.
+//!
+//! `IK` hides the leaf's key from the network, including a proxy that ends TLS.
 
 use grapevine_secret::{Key, KeyPair, PublicKey};
 use snow::{Builder, Error, HandshakeState};

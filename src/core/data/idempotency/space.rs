@@ -2,6 +2,10 @@
 //!
 //! A pool simply loses its oldest keys. The allowance of a prefix loses only its *old* keys, which
 //! have lasted for [`RETRY_LIFETIME_MS`]. If it has none, a request is refused.
+//!
+//! No record is evicted for that of another user in its first hour. If all users together exceed
+//! their pool, the prefixes with the most old keys lose some. A limited access token is often a
+//! busy backend, so it forgets its own oldest keys, as one without a limit does.
 
 use std::{collections::BTreeMap, mem, ops::ControlFlow, sync::Mutex};
 

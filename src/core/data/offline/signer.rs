@@ -3,6 +3,13 @@
 //! An offline edit cancels the writes in its version, also those that reach the node later. So an
 //! invented version could cancel the writes of the future. The signature proves that some node had
 //! these writes. Without it, an edit cancels only the writes that its node has.
+//!
+//! A cluster without a secret signs with a fixed key, because anybody can join it and write any
+//! cell.
+//!
+//! An invented version can also name a short lifetime for the values of its edit. So the stamps of
+//! an offline edit get the longest lifetime in their record, and still name the editor when those
+//! values have expired.
 
 use std::fmt::Debug;
 

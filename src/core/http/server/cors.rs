@@ -3,6 +3,9 @@
 //!
 //! Off unless a setting names origins. This protects only against web pages: other programs ignore
 //! it.
+//!
+//! The layer of `tower-http` 0.7 does not fit. It responds to every `OPTIONS` itself, also to that
+//! of `CardDAV`, and lists the exposed headers in every response.
 
 use std::net::IpAddr;
 

@@ -2,6 +2,9 @@
 //!
 //! They name only the *visible* writers: the nodes without a scope, the leaf itself, and the leaves
 //! that may write what it reads. They also have the scope mark.
+//!
+//! The record of an idempotency key has a hash as its key, and belongs to the scope of the counter
+//! that it names. The record of a batch names no key, and stays on the leaf.
 
 use std::{collections::BTreeSet, sync::Arc};
 

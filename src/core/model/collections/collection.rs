@@ -3,7 +3,21 @@
 //! Each collection has one [`CollectionRules`] here. The store and the rest of the model ask these
 //! rules, and name no collection.
 //!
-//! `docs/design/architecture.md` says how to add a collection.
+//! To add a collection, add a variant of `Collection`, put it into `Collection::ALL`, and give it
+//! its rules. The compiler then finds most of the rest. The store, sync and the cluster need no
+//! change. A collection for every node goes into the core, and sets are a good example:
+//!
+//! - `model`: its view of the cells, its offline edits, and its hooks in `hooks.rs`.
+//! - `api` and `http`: its requests, responses, handlers and routes.
+//! - `data`: one module in `collections`, with its commands, its reads and its `CollectionType`,
+//!   and variants of `Command` and `Reply`.
+//! - `redis`: its commands, if Redis has the type, and its place in `keyspace` and in
+//!   `KEY_COLLECTIONS`.
+//! - The clients, the command line with `dump` and `load`, and the web page.
+//!
+//! Any other collection is a feature, like contacts, in one new folder of `src/features`. The core
+//! then needs a `FeatureName`, a field in `StoreHooks`, and the new variant beside that of contacts
+//! in `core_collection`.
 
 use core::fmt;
 

@@ -2,6 +2,10 @@
 //!
 //! The goals are, in this order: copies in different zones, loads in proportion to the weights,
 //! few moved copies, and few different sets of owners. The result depends only on the input.
+//!
+//! Placement keeps the previous owners, adds the missing ones, and then moves single copies while
+//! that spreads the zones or levels the loads. So a second rebalance during a move changes nothing.
+//! Few sets of owners give each node few sync partners.
 
 use std::{cmp::Reverse, collections::VecDeque};
 

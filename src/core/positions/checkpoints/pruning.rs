@@ -2,6 +2,9 @@
 //!
 //! The horizon never passes what a member lacks, and it stands still while a member is absent. So
 //! the deletions that a late edit can meet are still there when it arrives (invariant 46).
+//!
+//! A leaf with a scope shares no checkpoints. So in a cluster with such leaves, the horizon rises
+//! only over causally stable writes.
 
 use std::{
     collections::BTreeSet,

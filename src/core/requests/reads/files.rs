@@ -2,6 +2,9 @@
 //!
 //! A file is a row of key-values that a record names (`docs/guides/local-copy.md`). Clients write and
 //! read the parts as ordinary key-values. So rights, quotas, backups and shards know nothing of it.
+//!
+//! A response cannot explain an error after it has begun. So a node reads the file twice: it checks
+//! all parts, and then sends them. It sends the last one only if the hash is still right.
 
 use grapevine_api::FileInfo;
 use grapevine_data::{Caller, ServiceError};

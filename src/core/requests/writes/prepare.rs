@@ -1,6 +1,10 @@
 //! The work on the node that makes a write, before the write goes to the writer thread.
 //!
 //! The commands of a batch are prepared on all cores, so that the one writer thread has less to do.
+//!
+//! The writer adds the dot and the time. If the entity or one of its groups has changed by then, it
+//! drops that work and runs the ordinary command. Forwarded writes are not prepared, and neither
+//! are those of users, who must not take all cores.
 
 use std::sync::Arc;
 

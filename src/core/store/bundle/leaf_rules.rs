@@ -2,6 +2,9 @@
 //!
 //! The rule is that of links, [`LeafId::may_send`]. A hub leaves out a partition that breaks it.
 //! Its next bundle has that partition whole, and the leaf resets its own from there.
+//!
+//! The leaf resets only if the bundle is newer than all that it would drop, so an old file undoes
+//! no revocation.
 
 use std::sync::Arc;
 

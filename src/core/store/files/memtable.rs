@@ -10,6 +10,9 @@
 //! versions of a row are in the order of their commits. The rows of a commit go in before its
 //! number is published, so a reader of a published number sees all of them. A lock is held for one
 //! row, one page of a scan or the sort of one shard, never for a commit.
+//!
+//! With two memtables, a flush ends by swapping a pointer. Removing the flushed rows from a single
+//! one would block readers.
 
 mod shard;
 

@@ -7,6 +7,10 @@
 //!   of scattered keys can need as much space as the whole file.
 //! - redb cannot reuse a page while an older reader exists, so each flush then takes new space. On
 //!   a nearly full disk, the flush waits for a reader that has fallen too far behind.
+//!
+//! Limit: a deletion frees the space of the value. The key, a count and a contact in the trash stay
+//! until garbage collection, which needs a complete pull. So a node that is full of these recovers
+//! only in the partitions that get no new data.
 
 use std::{
     fs::{self, File},

@@ -3,6 +3,10 @@
 //! The leaf may no longer exist, so it cannot rejoin itself. Garbage collection has not waited for
 //! its writes. So the hub merges them, and then compares each changed entity with its own earlier
 //! copy, as the leaf would have done. The writes of `unseen_edits` get dots of the hub.
+//!
+//! The hub takes only the leaf's own cells of user data. It claims the leaf's entries of the vector
+//! if it has all other writes that the leaf had. So nothing changes if the file is imported again,
+//! or the leaf returns after all.
 
 use std::slice;
 

@@ -5,6 +5,15 @@
 //! those of the hub. The leaf keeps its own entries of the vector, so it uses no dot twice.
 //!
 //! A leaf with a scope resets its user data too. `scoped_reset` has the rules for those entities.
+//!
+//! After a reset of system data, the leaf's vector still covers an own write that the hub refuses,
+//! or that a dropped cell had replaced. That is the one exception to invariant 1. If another hub
+//! has such a write, equal vectors have different digests. The hubs then repair each other, and
+//! reset their leaves again.
+//!
+//! A dropped cell may have replaced one that the hub still has. So members and access tokens travel
+//! whole, and change in one commit. Checkpoints are larger, so the leaf fetches them all only if it
+//! finds such a cell.
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 

@@ -1,6 +1,12 @@
 //! Runs the [`ConfirmedTime`] of a store on real clocks, and keeps it across restarts.
 //!
 //! Its file is not synced to the disk, because an older content only delays deletions.
+//!
+//! Background writes get the earlier of the clock and confirmed time, so a clock that was ahead has
+//! no lasting effect. Requests of clients get the later of the two, so a clock that has fallen back
+//! does not make new data look old. The lifetime of an idempotency key begins at confirmed time,
+//! and ends as if it had begun at the later of the two. A retry on another node falls into this
+//! period, whichever time is right.
 
 use std::{
     hash::RandomState,

@@ -1,5 +1,8 @@
 //! The keys that a reading of changes looks at. The index of a field can rule out most maps, so
 //! that they need not be read.
+//!
+//! Only a first reading uses an index. A map that matches later has a new write, so the next
+//! reading has it. Later readings must also name the maps that have left the filter.
 
 use std::collections::BTreeSet;
 

@@ -4,6 +4,9 @@
 //!
 //! Invariants: an announced length reserves nothing. A command that arrives in many pieces is not
 //! read again from its beginning. Nothing nests, so no input makes the reader recurse.
+//!
+//! The library `redis-protocol` is made for clients, which trust their server: it limits neither
+//! nesting nor lengths.
 
 use std::ops::Range;
 

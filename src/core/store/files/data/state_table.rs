@@ -2,6 +2,20 @@
 //!
 //! Neither the entities nor a peer can give this state back. So two tables have the same rows, and
 //! a rebuild takes the one that is not damaged.
+//!
+//! The first byte of a key is its kind:
+//!
+//! | kind | rest of the key | content |
+//! |---|---|---|
+//! | 0 | a name | the store id, the mark, or the version of the search index |
+//! | 1 | partition | its digest and counts, and whether this node has it |
+//! | 2 | partition, replica id | a recent entry of the version vector |
+//! | 3 | partition | the settled entries of the version vector |
+//! | 4 | partition | the GC frontier |
+//! | 5 | a number | the replica id for which this number stands in kinds 3 and 4 |
+//! | 6 | partition | the damaged entities, with the dots of their lost writes |
+//!
+//! The settled entries share one row that rarely changes, so old entries cost a write nothing.
 
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
@@ -29,7 +43,7 @@ pub(crate) const MARK: &str = "mark";
 pub(crate) const SEARCH: &str = "search";
 const FORMAT: u8 = 1;
 
-/// The first byte of a key. `docs/design/storage.md` describes the rows.
+/// The first byte of a key. The page of this module describes the rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RowKind {
     Meta = 0,

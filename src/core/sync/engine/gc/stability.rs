@@ -1,6 +1,14 @@
 //! Finds the *causally stable* writes, which every member has, and the members that block them.
 //!
 //! The page of [`super`] has the rules and their reasons.
+//!
+//! The rules have a price: if each new report arrives before its writes, the partition is not
+//! collected until that pauses. This can happen to a node whose neighbour imports bundles faster
+//! than the node pulls.
+//!
+//! Cells stay unclaimed for ever if their writer loses its disk in the middle of their transfer.
+//! All members exchange them, so collection continues after `cluster forget`, except for the
+//! entities with such cells.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

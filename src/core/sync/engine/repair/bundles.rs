@@ -5,6 +5,9 @@
 //! into its next bundles, and requests it with its next tokens.
 //!
 //! Only the last import counts. That is enough, because both sites compare at every import.
+//!
+//! Sites that both keep writing to a partition cannot compare it. So after the return from an
+//! eviction, such partitions travel whole twice.
 
 use std::collections::BTreeMap;
 

@@ -7,6 +7,9 @@
 //! small.
 //!
 //! Invariant: neither the size nor the number of these reports depends on the number of members.
+//!
+//! Short reports need no agreed base, so they survive a lost message or a change of hub. But after
+//! a restart, a hub collects no garbage until each leaf has reported again.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,6 +1,9 @@
 //! The newest [`Report`] of each node, and what follows from them: the topology and the open polls.
 //!
 //! Invariants: a report is stored as its origin made it. At most [`MAX_REPORTS`] are stored.
+//!
+//! A machine that went back to a snapshot has less than it last reported. So when a node connects
+//! again, its old report stops counting.
 
 use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 

@@ -7,6 +7,11 @@
 //! - with a bulk page, if no other data waits for the link, and the bulk window has room.
 //!
 //! A deferred pull is only a slow pull, so the proof of pulls needs no new case.
+//!
+//! A pass leaves bulk data that is newer than its first page to the next pass, because that proof
+//! does not need it. No push can forward the writes that overtake bulk data, so the puller sends
+//! notices to its other peers. Readiness does not wait for the bulk data on the link of a leaf. A
+//! rejoin has no such order, and a cluster with a layout defers nothing.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,10 @@
 //! A program that gets a tag in the response to its write does not fetch the card. Its copy then
 //! keeps the old `X-GRAPEVINE-VERSION`, or has none. So the contact stores a *receipt* for each
 //! program: the facts that it sent last. The next edit of the same copy is compared with them.
+//!
+//! Two simpler ways fail with vdirsyncer. Without an `ETag`, it takes its own write for a change on
+//! the server. And `If-Match` does not name its base, because it resolves a conflict by sending its
+//! old text with the newest tag.
 
 use std::{borrow::Cow, collections::BTreeSet};
 

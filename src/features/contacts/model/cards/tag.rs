@@ -10,6 +10,9 @@
 //! has only a digest of the facts, by which a node recognizes them elsewhere.
 //!
 //! Law: nodes that hold the same cells give a card the same tag.
+//!
+//! Limit: if a program drops `X-GRAPEVINE-VERSION` from a large card, the base of its edit can be
+//! unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,6 +14,9 @@
 //! - `write` completes the cells of an edit that was computed from such a view.
 //!
 //! Law: the result depends only on cells that garbage collection keeps.
+//!
+//! Only the next edit stores the value that a reader has combined, because otherwise every node
+//! would write it.
 
 mod entry;
 mod framing;

@@ -4,6 +4,10 @@
 //! - If the node has every write that the [`ExportMark`] of the card names, the mark lists them.
 //! - Any other card is compared with the last imported card, and with the history of the contact.
 //! - Without a history, the cells still show what was removed, and which fields were edited.
+//!
+//! If the history cannot tell whether a value is news, the import keeps both values as a conflict.
+//! With a layout, a node that lacks the partition knows only the version of the contact itself.
+//! There, an old export brings back a contact that has left the trash.
 
 use std::collections::BTreeSet;
 
