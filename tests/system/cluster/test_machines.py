@@ -165,8 +165,9 @@ def test_an_absent_clinic_returns_by_the_steps_of_the_guide(machine):
     hub.run("grapevine init --max-offline-s 10")
     hub.serve(wait=READY)
     clinic.serve(f"--join {hub.invite('--leaf clinic --write clinics/clinic/')}", READY)
-    clinic.run("ip link set eth0 down")
+    # The hub notices a stop at once, but a dead line only after 90 s.
     clinic.stop()
+    clinic.run("ip link set eth0 down")
     clinic.serve()
     for node in hub, clinic:
         node.run(f"""grapevine map put clinics/clinic/ann '{{"seen_at": "{node.name}"}}'""")
