@@ -1,11 +1,13 @@
 """Runs the `sh` blocks of the tutorials on free ports. A `text` block is expected output.
 
-The first block of a page builds and installs. Here, the fixtures do that.
+The page of the playground has their set-up. Its first block builds and installs. Here, the fixtures
+do that.
 """
 
 import os
 import random
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -16,9 +18,10 @@ from pathlib import Path
 import pytest
 
 from support.nodes import ENVIRONMENT
-from support.tools import ROOT, require
+from support.tools import ROOT, code_block, require
 
 PORTS = [*range(7800, 7806), *range(7901, 7906), 8000]
+PLAYGROUND = "docs/tutorials/playground.md"
 SEPARATOR = "-- next block --"
 DEV_FLAGS = "--http-port 7801 --peer-port 0 --redis-port 0"
 WAIT_FOR_DEV = "until [ -e grapevine-data/playground.url ]; do kill -0 $!; sleep 0.1; done"
@@ -55,6 +58,16 @@ def run_script(script, directory, program, installed_client):
     return log.read_text()
 
 
+def test_the_commands_of_the_playground_show_a_conflict(program, installed_client, tmp_path):
+    ports = free_ports()
+    start = f"export GRAPEVINE_NODE=localhost:7801\ngrapevine dev {DEV_FLAGS} & {WAIT_FOR_DEV}"
+    *edits, conflicts = code_block(PLAYGROUND, "sh").splitlines()
+    script = "\n".join([start, *edits, f"echo {SEPARATOR}", conflicts])
+    script = re.sub("|".join(ports), lambda port: ports[port[0]], script)
+    output = run_script(script, tmp_path, program, installed_client)
+    assert "Captain" in output.split(SEPARATOR)[1]
+
+
 @pytest.mark.parametrize("name", ["phone-book", "key-value-store", "visit-counter", "one-worker"])
 def test_the_tutorial_works_as_written(name, program, installed_client, tmp_path):
     if name == "visit-counter":
@@ -67,12 +80,13 @@ def test_the_tutorial_works_as_written(name, program, installed_client, tmp_path
 
     example = f"examples/{name.replace('-', '_')}.py"
     source = (ROOT / example).read_text()
-    (tmp_path / "examples").mkdir()
+    shutil.copytree(ROOT / "examples/comments", tmp_path / "examples/comments")
     (tmp_path / example).write_text(on_free_ports(source))
 
     page = (ROOT / f"docs/tutorials/{name}.md").read_text()
-    commands, expected = ["export GRAPEVINE_NODE=localhost:7801\n"], {}
-    for language, block in re.findall(r"```(\w+)\n(.*?)```", page, re.S)[1:]:
+    copy, clean_up = (code_block(PLAYGROUND, "sh", text) for text in ["mktemp", "kill"])
+    commands, expected = ["export GRAPEVINE_NODE=localhost:7801\n", copy], {}
+    for language, block in re.findall(r"```(\w+)\n(.*?)```", page, re.S):
         if language == "sh":
             commands.append(re.sub("(dev --empty.*) &", rf"\1 {DEV_FLAGS} & {WAIT_FOR_DEV}", block))
         elif language == "text":
@@ -80,7 +94,7 @@ def test_the_tutorial_works_as_written(name, program, installed_client, tmp_path
         else:
             assert all(line in source for line in block.splitlines())
 
-    script = on_free_ports(f"echo; echo {SEPARATOR}\n".join(commands))
+    script = on_free_ports(f"echo; echo {SEPARATOR}\n".join([*commands, clean_up]))
     output = run_script(script, tmp_path, program, installed_client)
     for index, text in expected.items():
         assert f"\n{text}" in output.split(SEPARATOR)[index]

@@ -41,9 +41,10 @@ def run(*command, check=True, **options):
     return result
 
 
-def code_block(page, language):
-    """Returns the first code block of a language in a Markdown file of the repository."""
-    return re.search(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)[1]
+def code_block(page, language, containing=""):
+    """Returns the first code block that has a language and a text, in a file of the repository."""
+    blocks = re.findall(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+    return next(block for block in blocks if containing in block)
 
 
 def setup_commands(path):

@@ -17,7 +17,7 @@ test("the tutorial's comments reach two browsers once, while the nodes restart",
   await chmod(cwd, 0o711);
   await symlink(resolve(program), join(cwd, "grapevine"));
   await mkdir(join(cwd, "examples/comments"), { recursive: true });
-  for (const path of ["examples/comments/index.html", "examples/comments/nginx.conf"])
+  for (const path of ["examples/comments/index.html", "examples/comments/nginx.conf", "examples/one_worker.py"])
     await writeFile(join(cwd, path), await read(path));
 
   const browser = await startBrowser();
@@ -36,9 +36,10 @@ test("the tutorial's comments reach two browsers once, while the nodes restart",
     return until(async () => output.includes(expected), commands);
   };
 
-  const blocks = (await read("docs/tutorials/live-comments.md")).matchAll(/```sh\n(.*?)```/gs);
-  // The first block builds the program.
-  const [, copy, dev, nginx, restart, cleanUp] = [...blocks].map((match) => match[1]);
+  const blocks = (/** @type {string} */ text) => [...text.matchAll(/```sh\n(.*?)```/gs)].map((match) => match[1]);
+  // The first block of the set-up builds the program.
+  const [, copy, cleanUp] = blocks((await read("docs/tutorials/playground.md")).split("## Set up a tutorial")[1]);
+  const [dev, nginx, restart] = blocks(await read("docs/tutorials/live-comments.md"));
   await run(copy);
   await run(dev.replace("&", "--http-port=0 --peer-port=0 --redis-port=0 &"), "Ctrl-C");
   const site = await unusedAddress();
