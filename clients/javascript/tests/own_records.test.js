@@ -1,17 +1,29 @@
 // Members with the role `own`, and the recipes that the guide to sharing builds on it.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import * as Y from "yjs";
-import { attachmentsOf, LocalCopy, uuid } from "../src/client.js";
+import { attachmentsOf, Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { YjsProvider } from "../src/yjs.js";
-import { until } from "./cluster.js";
+import { Playground, program, until } from "./cluster.js";
 import { refusals, untilSynced, update } from "./device.js";
 import { ISSUER } from "./login.js";
 import { startSharing, User } from "./sharing.js";
 
-const page = readFileSync(new URL("../../../docs/guides/sharing.md", import.meta.url), "utf8");
-const [opening, ...recipes] = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code);
+/** Returns the code blocks of a guide in one language. */
+function blocks(guide, language) {
+  const page = readFileSync(new URL(`../../../docs/guides/${guide}.md`, import.meta.url), "utf8");
+  return [...page.matchAll(/```(\w+)\n(.*?)```/gs)].filter((block) => block[1] === language).map((block) => block[2]);
+}
+
+const [opening, expenseFunctions, bookProgram, ...memberRecipes] = blocks("sharing", "js");
+const recipes = [expenseFunctions, ...memberRecipes];
 const names = "addExpense, authorOf, join, watchPeople, leave, revokeLeavers, openLink, closeLink";
 const guide = await import(`data:text/javascript,${encodeURIComponent(`${recipes.join("")} export { ${names} };`)}`);
 
@@ -257,4 +269,35 @@ test("a copy that opens as in the guide finds the folders of another device", as
   const open = new Function("LocalCopy", "client", `return (async () => { ${opening} return copy; })()`);
   laptop.copy = await open(LocalCopy, laptop.client);
   await laptop.untilFolder(book, "own");
+});
+
+test("a reader of the guides gets users who edit only their own records", async (t) => {
+  const cwd = await mkdtemp(join(tmpdir(), "grapevine-"));
+  t.after(() => rm(cwd, { recursive: true }));
+  const env = { PATH: `${dirname(program)}:${process.env.PATH}`, GRAPEVINE_NODE: "" };
+  const run = (file, ...words) => promisify(execFile)(file, words, { cwd, env });
+  async function runScript(name, code) {
+    await writeFile(join(cwd, name), code);
+    return (await run(process.execPath, name)).stdout;
+  }
+  await runScript("login.mjs", blocks("end-users", "js")[0]);
+  const settings = blocks("end-users", "toml")[0].replace("jwks.json", join(cwd, "jwks.json"));
+  await writeFile(join(cwd, "grapevine.toml"), settings + blocks("sharing", "toml")[0].match(/jwt_share.*/)[0]);
+  const cluster = await Playground.start();
+  t.after(() => cluster.close());
+  // With these settings, the test needs an access token to wait for the nodes.
+  const { token } = await new Grapevine({ nodes: cluster.urls[0] }).tokens.createFirst();
+  cluster.headers = { Authorization: `Bearer ${token}` };
+  await cluster.heal();
+  await cluster.restart("--config", join(cwd, "grapevine.toml"));
+  env.GRAPEVINE_NODE = cluster.urls[0];
+
+  const [ownNote, otherNote] = blocks("end-users", "sh")[0].split("\n");
+  await run("sh", "-c", ownNote);
+  await assert.rejects(run("sh", "-c", otherNote), /may not write/);
+
+  await mkdir(join(cwd, "node_modules"));
+  await symlink(fileURLToPath(new URL("..", import.meta.url)), join(cwd, "node_modules/grapevine-client"));
+  const output = await runScript("book.mjs", expenseFunctions + bookProgram.replace("localhost:7801", cluster.urls[0]));
+  assert.equal(output, "ann refused\nbob saved\n");
 });
