@@ -5,6 +5,11 @@
 //! the request and the outcome. That of a read also has the number of items. An entry never has a
 //! token or a value, and so no filter, search term or member of a set.
 //!
+//! A write that returns stored data, such as a patch of a map, has only its entry as a write. The
+//! entry of a stream has no number of items. An export of contacts, or a list of cards, gets its
+//! entry when the download ends or is cut off. An empty prefix stands for all keys, and a missing
+//! collection for all collections.
+//!
 //! A refused request has an entry with the operation `access`, because it is refused before its
 //! operation begins.
 

@@ -2,6 +2,17 @@
 //!
 //! The leaf may be stolen, so it may only speak about itself. The sync engine checks the cells and
 //! vectors in these messages, and the handler of each call checks its request.
+//!
+//! Together they accept its own name and ids, user data, its own member entries, checkpoints and
+//! reports, and a clock that is at most five minutes ahead. It may call for the state of members,
+//! barriers, write concerns and its own replica id. They refuse the ids of another leaf, votes on
+//! clocks, gossip, reports of other nodes, forwarded requests and a change of the secret.
+//!
+//! After a lock-out, nothing on the leaf's disk gives access. Its key, access token and invitation
+//! are revoked. Of other access tokens and invitations it has only hashes, and of the hubs and the
+//! issuer of JWTs only public keys. Its key for tickets is its own, so its tickets are valid
+//! nowhere else. The key that signs versions is useless without an access token. With one, an
+//! invented version can cancel later writes to the keys that this access token may write.
 
 use std::io;
 
