@@ -1,6 +1,7 @@
 """Makes the packages for crates.io, and checks that they work without the repository.
 
-The tests publish nothing. `-k "not builds"` leaves out the two that compile.
+They also install the program from these packages, and from a Git URL as the README says.
+The tests publish nothing. `-k "not builds"` leaves out those that compile.
 """
 
 import os
@@ -12,6 +13,7 @@ import tomllib
 
 import pytest
 
+from support.sandbox import until
 from support.tools import BUILD_TIMEOUT_S, LICENCES, ROOT, code_block, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
@@ -38,6 +40,26 @@ def crates(tmp_path_factory):
     paths = list(directory.glob("package/*.crate"))
     assert paths
     return {re.sub(r"-\d.*", "", path.name): path for path in paths}
+
+
+@pytest.fixture(params=["git", "package"])
+def program(request, install, target, tmp_path):
+    """The program, as `cargo install` builds it. The fixture `start_node` then runs this one."""
+    root = tmp_path / "cargo"
+    if request.param == "git":
+        commands = code_block("README.md", "sh", "cargo install")
+        install(commands, CARGO_INSTALL_ROOT=str(root), CARGO_TARGET_DIR=target)
+    else:
+        # The unpacked packages stand in for crates.io.
+        folders = {}
+        for name, crate in request.getfixturevalue("crates").items():
+            shutil.unpack_archive(crate, tmp_path, "gztar", filter="data")
+            folders[name] = tmp_path / crate.stem
+        options = ["--path", folders.pop("grapevine-db"), "--root", root, "--target-dir", target]
+        for name, folder in folders.items():
+            options += ["--config", f"patch.crates-io.{name}.path='{folder}'"]
+        build("cargo", "install", "--debug", *options)
+    return root / "bin/grapevine"
 
 
 def build(*command):
@@ -99,3 +121,21 @@ def test_a_consumer_outside_the_workspace_builds_and_runs(target):
 
 def test_each_package_builds_without_the_repository(target):
     build(*PACKAGE, "--target-dir", target)
+
+
+def test_cargo_install_builds_a_program_that_merges_an_offline_edit(start_node):
+    path = "/v1/maps/vans/7"
+    depot = start_node("depot")
+    van = start_node("van", seed=depot.peer)
+    depot.call("PUT", path, {"driver": "Ann", "oil": "low"})
+    until("the van to have the record", lambda: van.send("GET", path).status == 200)
+
+    van.stop()
+    depot.call("PATCH", path, {"driver": "Bob"})
+    depot.stop()
+    van.start().call("PATCH", path, {"oil": "full"})
+    depot.settings["seed"] = van.peer
+    depot.start()
+
+    merged = {"driver": "Bob", "oil": "full"}
+    until("the merge", lambda: all(n.send("GET", path).json() == merged for n in (depot, van)))

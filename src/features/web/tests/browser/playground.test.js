@@ -73,7 +73,8 @@ async function followReadme(context, { cwd, output }, pageUrl) {
   const addresses = { 7800: new URL(pageUrl).host, 7801: http[0], 7802: http[1], 7803: http[2], 7901: peer[0] };
   Object.assign(addresses, { 7820: await unusedAddress(), 7920: await unusedAddress() });
   const readme = await readFile(new URL("../../../../../README.md", import.meta.url), "utf8");
-  const script = [...readme.matchAll(/```sh\n(.*?)```/gs)]
+  const tryIt = readme.split("\n## ").find((section) => section.startsWith("Try it")) ?? "";
+  const script = [...tryIt.matchAll(/```sh\n(.*?)```/gs)]
     .slice(1)
     .map((block) => block[1])
     .join("")
