@@ -1,5 +1,5 @@
-// Upgrades two hubs, a shop with a scope and three browsers of the last release by docs/operations/upgrade.md, while writes go on.
-// $OLD_GRAPEVINE is the old program. `tests/system/cluster/test_upgrade.py` builds it, and runs this file.
+// Upgrades two hubs, a shop with a scope, two ships at sea and five browsers of the last release, while writes go on. It follows
+// the manual. $OLD_GRAPEVINE is the old program. `tests/system/cluster/test_upgrade.py` builds it, and runs this file.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { Grapevine } from "../../../../clients/javascript/src/client.js";
 import { Cluster, program, until } from "../../../../clients/javascript/tests/cluster.js";
+import { signJwt, trustLogin } from "../../../../clients/javascript/tests/login.js";
 import { copiedKeys, openNodesOnPurpose, startBrowser, visit } from "./browser.js";
 
 openNodesOnPurpose();
@@ -15,6 +16,7 @@ openNodesOnPurpose();
 /** @typedef {import("../../../../clients/javascript/tests/cluster.js").Node} Node */
 
 const PHOTO_BYTES = 600_000;
+const FOLDER = "users/ann/lists/7/";
 const run = promisify(execFile);
 
 // A node serves its provider for Yjs, but not Yjs itself.
@@ -26,6 +28,68 @@ const { stdout: YJS } = await run("npx", ["rolldown", "node_modules/yjs/dist/yjs
 function send(node, token, path, request = {}) {
   const headers = { authorization: `Bearer ${token}`, "content-type": "application/json", ...request.headers };
   return fetch(node.url + path, { ...request, headers });
+}
+
+/** Starts a node, and waits until it is ready. @param {Node} node @param {string[]} [flags] */
+async function start(node, flags) {
+  await node.start(flags);
+  await until(async () => (await fetch(`${node.url}/readyz`)).ok, `${node.name} is ready`, 60);
+}
+
+/** @param {Node[]} nodes */
+const stopAll = (nodes) => Promise.all(nodes.map((node) => node.kill("SIGTERM")));
+
+/** @param {Node} node @param {string} token @param {string} counter @param {string} key */
+async function countOnce(node, token, counter, key) {
+  const request = { method: "POST", headers: { "idempotency-key": key } };
+  assert((await send(node, token, `/v1/counters/${encodeURIComponent(counter)}/increment`, request)).ok);
+}
+
+/**
+ * Lets a ship write without its hubs, and switches it off. The office then changes the same data.
+ * @param {Node} ship @param {Node[]} hubs @param {string} token @param {string[]} hubFlags
+ */
+async function sendToSea(ship, hubs, token, hubFlags) {
+  const { name } = ship;
+  const [office, crew] = [hubs[0], ship].map(({ url }) => new Grapevine({ nodes: url, token }));
+  await office.maps.put(`${name}/cargo`, { title: "Tea" });
+  await office.kv.put(`${name}/orders`, "Sail");
+  await until(async () => (await send(ship, token, `/v1/kv/${name}/orders`)).ok, `${name} has its orders`, 60);
+  await until(async () => (await send(ship, token, `/v1/maps/${name}/cargo`)).ok, `${name} has its cargo`, 60);
+  await stopAll(hubs);
+  await crew.maps.patch(`${name}/cargo`, { title: "Offline" });
+  for (const key of ["both", "ship"]) await countOnce(ship, token, `${name}/crates`, key);
+  await stopAll([ship]);
+  await Promise.all(hubs.map((hub) => start(hub, hubFlags)));
+  await office.maps.patch(`${name}/cargo`, { title: "Office" });
+  await office.kv.delete(`${name}/orders`);
+  for (const key of ["both", "office"]) await countOnce(hubs[0], token, `${name}/crates`, key);
+}
+
+/** @param {string} user */
+const login = (user) => signJwt(user, { email: `${user}@example.org`, email_verified: true });
+
+/**
+ * Ann shares a folder with Bob and Eve. Offline, she then replaces Eve with Carl, while Bob works in the folder.
+ * @param {Browser} browser @param {Node} hub
+ */
+async function shareFolder(browser, hub) {
+  const ann = await openApplication(browser, hub, login("ann"), "users/ann");
+  const bob = await openApplication(browser, hub, login("bob"), "users/bob");
+  const share = (/** @type {string} */ user, /** @type {string} */ role) =>
+    ann.evaluate(`await copy.share("${FOLDER}", "email:${user}@example.org", "${role}");`);
+  await ann.evaluate(`await copy.collection("${FOLDER}").create("milk", { title: "Milk" });`);
+  for (const user of ["bob", "eve"]) await share(user, "write");
+  await ann.sync();
+  await bob.evaluate(`await copy.follow("${FOLDER}"); await copy.collection("${FOLDER}").get("milk");`);
+  assert((await send(hub, login("eve"), `/v1/maps/${FOLDER}milk`)).ok);
+  for (const { context } of [ann, bob]) await context.setOffline(true);
+  await share("eve", "none");
+  await share("carl", "read");
+  await bob.evaluate(`const items = copy.collection("${FOLDER}");
+    await items.form(await items.get("milk")).save({ done: true });
+    await copy.counter("${FOLDER}ticks").increment();`);
+  return [ann, bob];
 }
 
 /**
@@ -135,16 +199,32 @@ test("an upgrade loses no write, conflict, unsent edit, note or photo, and count
   const old = process.env.OLD_GRAPEVINE ?? assert.fail("OLD_GRAPEVINE is not set");
   const [cluster, browser] = await Promise.all([Cluster.start(2, old), startBrowser()]);
   t.after(() => Promise.all([browser.close(), cluster.close()]));
-  const { nodes } = cluster;
-  const [hub] = nodes;
+  const hubs = [...cluster.nodes];
+  const [hub] = hubs;
   const office = new Grapevine({ nodes: hub.url });
   const { token } = await office.tokens.createFirst();
   office.token = token;
-  const { invitation } = await office.cluster.invite({ kind: "leaf", write: ["van/", "tablet/", "receipts/"] });
-  const leaf = await cluster.join("shop", invitation);
+  const issuer = await trustLogin(join(cluster.directory, "keys.json"));
+  for (const { settings } of hubs) settings.push(...issuer, "--jwt-write=users/{sub}/", "--jwt-share=users/*/lists/*/");
   const command = (/** @type {string[]} */ ...words) =>
     run(hub.program, [...words, "--node", hub.url], { env: { ...process.env, GRAPEVINE_TOKEN: token } });
-  const converge = () => command("cluster", "wait", "--members", "3", "--live", "--for", "120");
+  const converge = (members = 3) => command("cluster", "wait", "--members", `${members}`, "--live", "--for", "120");
+  const addLeaf = async (/** @type {string} */ name, scope = {}) =>
+    cluster.join(name, (await office.cluster.invite({ kind: "leaf", ...scope })).invitation);
+
+  // The old hubs evict the tanker. The ferry is only silent, so it stays a member.
+  const tanker = await addLeaf("tanker");
+  await converge();
+  await sendToSea(tanker, hubs, token, ["--max-offline-s=10"]);
+  const isEvicted = async () => (await office.cluster.status()).members.every(({ name }) => name !== "tanker");
+  await until(isEvicted, "the tanker is evicted", 120);
+  const ferry = await addLeaf("ferry");
+  await converge();
+  await sendToSea(ferry, hubs, token, []);
+  const ships = [tanker, ferry];
+
+  const leaf = await addLeaf("shop", { write: ["van/", "tablet/", "receipts/"] });
+  const nodes = [...hubs, leaf];
   await office.contacts.put("ada", { name: "Ada" });
   for (const name of ["van", "tablet"]) {
     const body = JSON.stringify({ properties: { title: { type: "string" } } });
@@ -168,6 +248,7 @@ test("an upgrade loses no write, conflict, unsent edit, note or photo, and count
     await application.evaluate(`await orders.create("new", { title: "Lock" });
       await orders.attach("new", "photos", new Blob([new Uint8Array(${PHOTO_BYTES}).fill(7)], { type: "image/jpeg" }));`);
   }
+  const sharers = await shareFolder(browser, hub);
   const desk = await editOnWebPage(browser, hub, token);
   await office.contacts.patch("ada", { title: "Office" });
 
@@ -181,10 +262,23 @@ test("an upgrade loses no write, conflict, unsent edit, note or photo, and count
     await node.kill("SIGTERM");
     await shop.waitForMore();
     node.program = program;
-    await node.start();
-    await until(async () => (await fetch(`${node.url}/readyz`)).ok, `${node.name} is ready`, 60);
+    await start(node);
   }
   await shop.waitForMore();
+  await converge();
+
+  // The ships come back with the old program, and go on writing until they are upgraded.
+  for (const ship of ships) {
+    await start(ship);
+    await countOnce(ship, token, `${ship.name}/crates`, "port");
+    await stopAll([ship]);
+    ship.program = program;
+    await start(ship);
+  }
+  for (const { reload, sync } of sharers) {
+    await reload();
+    await sync();
+  }
 
   // The van and the web page load the new client. The tablet goes on with the old one.
   await van.reload();
@@ -199,9 +293,26 @@ test("an upgrade loses no write, conflict, unsent edit, note or photo, and count
   await (await desk.newPage()).goto(hub.url);
   await until(async () => (await office.contacts.get("ada")).conflicts === 1, "the web page has sent its edit", 60);
   await shop.stop();
-  await converge();
+  await converge(cluster.nodes.length);
 
-  for (const node of nodes) {
+  for (const node of [...hubs, ...ships]) {
+    const client = new Grapevine({ nodes: node.url, token });
+    for (const { name } of ships) {
+      // The ship and the office have both counted the key "both", and a late retry counts nothing.
+      await countOnce(node, token, `${name}/crates`, "ship");
+      assert.equal((await client.counters.get(`${name}/crates`)).value, 4, `the crates of ${name} on ${node.name}`);
+      assert.equal((await send(node, token, `/v1/kv/${name}/orders`)).status, 404);
+      await assertConflict(node, token, `/v1/maps/${name}/cargo`);
+    }
+    assert.deepEqual({ ...(await client.maps.get(`${FOLDER}milk`)) }, { title: "Milk", done: true });
+    assert.equal((await client.counters.get(`${FOLDER}ticks`)).value, 1);
+  }
+  for (const node of hubs)
+    for (const [user, status] of Object.entries({ ann: 200, bob: 200, carl: 200, eve: 403 }))
+      assert.equal((await send(node, login(user), `/v1/maps/${FOLDER}milk`)).status, status, `${user} on ${node.name}`);
+  assert.deepEqual(await sharers[1].evaluate("return copy.state.folders;"), { [FOLDER]: "writable" });
+
+  for (const node of cluster.nodes) {
     const client = new Grapevine({ nodes: node.url, token });
     assert.equal((await client.counters.get("receipts/count")).value, shop.sales.length);
     for (const [number, names] of shop.sales.entries()) {
