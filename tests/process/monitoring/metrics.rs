@@ -216,14 +216,13 @@ fn check_names(scraped: &Scrape) {
     let wrong: Vec<_> = queries.difference(&names).collect();
     assert!(wrong.is_empty(), "no node has the metrics {wrong:?}");
 
-    let documentation = file("docs/reference/alerts.md");
-    let guide = file("docs/operations/monitoring.md");
-    let documented = metrics_in(&format!("{documentation}\n{guide}"));
+    let documentation = file("docs/operations/monitoring.md");
+    let documented = metrics_in(&documentation);
     let known = |name: &String| names.contains(name) || scraped.kinds.contains_key(name);
     let invented: Vec<_> = documented.iter().filter(|name| !known(name)).collect();
     assert!(
         invented.is_empty(),
-        "the pages on monitoring describe {invented:?}, which no node has"
+        "the page on monitoring describes {invented:?}, which no node has"
     );
     let alerts = alerts
         .lines()
@@ -231,7 +230,7 @@ fn check_names(scraped: &Scrape) {
     for alert in alerts {
         assert!(
             documentation.contains(alert),
-            "docs/reference/alerts.md does not say what to do for {alert}"
+            "docs/operations/monitoring.md does not say what to do for {alert}"
         );
     }
 }
