@@ -416,8 +416,8 @@ async fn a_large_record_is_judged_and_stamped_like_a_small_one() {
     let [office, ann, bob] = actors(&node, &tokens);
     let mut schema = json!({
         "required": ["status"],
-        "additionalProperties": {"type": "integer"},
         "properties": {
+            "f0": {"type": "integer"},
             "status": {"enum": ["open", "done"]},
             "site": {"required": ["floor"], "properties": {"floor": {"type": "integer"}}},
             "approved": {"readOnly": true},

@@ -11,13 +11,10 @@ use super::{cost, errors, keywords};
 
 /// The library needs a URL for each schema.
 const BASE_URL: &str = "schema:/record";
-/// The keywords that judge each field of a record alone, or nothing. Our own ones do too.
-const SINGLE_FIELD_KEYWORDS: [&str; 14] = [
+/// The keywords that concern only the fields that they name. Our own ones do too.
+const NAMED_FIELD_KEYWORDS: [&str; 11] = [
     "type",
     "properties",
-    "patternProperties",
-    "additionalProperties",
-    "propertyNames",
     "required",
     "$schema",
     "$id",
@@ -64,14 +61,17 @@ impl CompiledSchema {
         })
     }
 
-    /// Returns the fields that each record needs, if this schema judges each field alone. A part of
-    /// a record with these fields then has exactly the errors of its own fields.
-    pub(super) fn required_fields(&self) -> Option<impl Iterator<Item = &str>> {
+    /// Returns the fields that this schema names, unless it also has a rule for others.
+    pub(super) fn named_fields(&self) -> Option<impl Iterator<Item = &str>> {
         let mut keywords = self.json.as_object()?.keys();
+        let properties = self.json["properties"].as_object().into_iter().flatten();
         let required = self.json["required"].as_array().into_iter().flatten();
+        let names = properties
+            .map(|(name, _)| name.as_str())
+            .chain(required.filter_map(Value::as_str));
         keywords
-            .all(|keyword| keyword.starts_with("x-") || SINGLE_FIELD_KEYWORDS.contains(&&**keyword))
-            .then(|| required.filter_map(Value::as_str))
+            .all(|keyword| keyword.starts_with("x-") || NAMED_FIELD_KEYWORDS.contains(&&**keyword))
+            .then_some(names)
     }
 
     /// Returns the errors of `record` by all `schemas`, sorted.

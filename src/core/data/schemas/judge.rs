@@ -252,13 +252,12 @@ impl Rules<'_> {
         if !before.is_large() || self.is_immutable {
             return Excerpt::Whole;
         }
-        let required = self.schemas.iter().map(|schema| schema.required_fields());
-        let Some(required) = required.collect::<Option<Vec<_>>>() else {
+        let named = self.schemas.iter().map(|schema| schema.named_fields());
+        let Some(named) = named.collect::<Option<Vec<_>>>() else {
             return Excerpt::Whole;
         };
-        let reserved = self.reserved.iter().map(String::as_str);
-        let others = required.into_iter().flatten().chain(reserved);
-        Excerpt::from_fields(before, cells, others, self.now_ms)
+        // The stamps and the read-only fields are among them.
+        Excerpt::from_fields(before, cells, named.into_iter().flatten(), self.now_ms)
     }
 }
 

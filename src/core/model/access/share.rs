@@ -252,10 +252,14 @@ impl FolderMembers {
         [before, after].map(|guard| Self::read_excerpt(guard, &excerpt, now_ms))
     }
 
-    /// Only the roles in `excerpt` are right.
+    /// Returns the members in `excerpt`.
     pub(super) fn read_excerpt(guard: &Entity, excerpt: &Excerpt, now_ms: u64) -> Self {
         match excerpt {
-            Excerpt::Members(_, names) => Self::read_some(guard, Some(names), now_ms),
+            Excerpt::Members(_, names) => {
+                let mut members = Self::read_some(guard, Some(names), now_ms);
+                excerpt.trim(&mut members.0);
+                members
+            }
             Excerpt::Whole | Excerpt::Fields(_) => Self::read(guard, now_ms),
         }
     }

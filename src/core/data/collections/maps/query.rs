@@ -16,11 +16,11 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{EntityId, ExpiryRow, Limit, PartitionSet, map::Map};
+use grapevine_model::{EntityId, Limit, PartitionSet, map::Map};
 use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize};
 
-use super::query::search::{PAGE_BUDGET, Search};
+use super::query::search::Search;
 use crate::{
     MapQuery, Matches, QueryStats, RecordSchemas, ServiceError, VersionSigner, listed_entry,
 };
@@ -70,16 +70,8 @@ impl MapSearch {
             listed_entry(signer, schemas, id, entity, map, self.rights.is_some())
                 .map(|json| Some(Bytes::from(json)))
         };
-        // A visible entity without a row in the expiry index is a map, at any time. That index has
-        // the keys of all clients, so only a client without limits may read it.
-        let counts_all = self.is_count && self.query.is_plain() && self.rights.is_none();
-        let uncertain_keys = if counts_all {
-            snapshot.maps_to_clean_up(&ExpiryRow::due(u64::MAX, u64::MAX), PAGE_BUDGET)?
-        } else {
-            None
-        };
         let search = Search {
-            uncertain_keys: uncertain_keys.as_ref(),
+            counts_all: self.is_count && self.query.is_plain(),
             snapshot: intact.as_ref().unwrap_or(snapshot),
             partitions: self.partitions,
             query: &self.query,

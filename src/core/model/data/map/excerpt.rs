@@ -6,6 +6,7 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use grapevine_crdt::raw::{Entity, FieldCell, LazyOrMap, OrMapView};
+use serde_json::Value;
 
 use super::Map;
 
@@ -16,7 +17,7 @@ pub enum Excerpt {
     Whole,
     /// Only these fields.
     Fields(BTreeSet<String>),
-    /// Only these members of the object in one field.
+    /// Only these members of the object in one field. They are sorted.
     Members(&'static str, Vec<String>),
 }
 
@@ -73,6 +74,14 @@ impl Excerpt {
             Self::Whole => Cow::Borrowed(map.whole()),
             Self::Fields(names) => map.partial(names.iter().map(String::as_str)),
             Self::Members(field, names) => Cow::Owned(map.members(field, names)),
+        }
+    }
+
+    /// Removes the other members from the `value` of a field. A view of a small map has them, and
+    /// that of a large one does not.
+    pub(crate) fn trim(&self, value: &mut Value) {
+        if let (Self::Members(_, names), Value::Object(members)) = (self, value) {
+            members.retain(|name, _| names.binary_search(name).is_ok());
         }
     }
 

@@ -115,7 +115,13 @@ impl<'a> Map<'a> {
         let names = map.names(self.now_ms).into_iter();
         names
             .filter(|name| excerpt.has_field(name))
-            .filter_map(|name| Some((name, field_value(&map, name, self.now_ms)?)))
+            .filter_map(|name| {
+                let mut value = field_value(&map, name, self.now_ms)?;
+                if let FieldValue::Json(json) = &mut value {
+                    excerpt.trim(json);
+                }
+                Some((name, value))
+            })
             .collect()
     }
 

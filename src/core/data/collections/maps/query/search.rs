@@ -7,15 +7,12 @@
 //! An index only proposes keys: the stored map decides about each match. A search reads no row of a
 //! key that its client may not read, so neither its cost nor its cursor depends on such keys.
 
-use std::{
-    collections::BTreeSet,
-    ops::{ControlFlow, Range},
-};
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Collection, EntityId, Limit, PartitionSet,
+    Collection, EntityId, ExpiryRow, Limit, PartitionSet,
     map::{Map, is_shared_term},
 };
 use grapevine_store::{IndexReader, Listed, Listing, Snapshot, break_if, break_on_error};
@@ -25,13 +22,15 @@ use crate::{MapQuery, Matches, QueryStats, ServiceError, SortKey};
 /// The budget of each turn, in reads of small maps. The page ends after the last turn.
 const TURN_BUDGETS: [usize; 4] = [256, 1_024, 4_096, 16_384];
 /// The budget of all ranges of keys together. After it, each turn reads only one map.
-pub(super) const PAGE_BUDGET: usize = 20_000;
+const PAGE_BUDGET: usize = 20_000;
 /// A map costs one more read for each such number of bytes.
 const BYTES_PER_READ: usize = 4_096;
 /// The same for a map that is checked against its schemas, which takes much longer.
 const CHECKED_BYTES_PER_READ: usize = 256;
 /// A lookup collects this many bytes of keys for the cost of one read. A row counts at least 64.
 const KEY_BYTES_PER_READ: usize = 512;
+/// So many rows of the expiry index cost less than one read.
+const EXPIRY_ROWS_PER_READ: usize = 4;
 /// The budget for maps that an index cannot sort: those of a user who may not read all of it, and
 /// those whose long strings share a term.
 const SORT_BUDGET: usize = 50_000;
@@ -51,8 +50,8 @@ pub(super) struct Search<'a> {
     pub(super) rights: Option<&'a [Limit]>,
     pub(super) now_ms: u64,
     pub(super) render: &'a Render<'a>,
-    /// For a count of all maps: the only visible entities that may be no map. No other is decoded.
-    pub(super) uncertain_keys: Option<&'a BTreeSet<String>>,
+    /// True for a count without a filter.
+    pub(super) counts_all: bool,
     pub(super) stats: &'a QueryStats,
     pub(super) matches: Matches,
     /// The work so far, in the unit of the budgets.
@@ -140,16 +139,24 @@ impl Search<'_> {
         let mut progress = None;
         let mut result = Ok(());
         let listing = Listing::new(Collection::Maps, prefix, after).only(Listed::Visible);
-        let Self {
-            snapshot,
-            uncertain_keys,
-            ..
-        } = *self;
+        let snapshot = self.snapshot;
+        // A visible entity without a row in the expiry index is a map, so a count need not decode
+        // it. That index has the keys of all clients, so only a client without limits may read it.
+        let uncertain_keys = if self.counts_all && self.rights.is_none() {
+            let rows = ExpiryRow::due(u64::MAX, u64::MAX);
+            snapshot.maps_to_clean_up(&rows, budget * EXPIRY_ROWS_PER_READ)?
+        } else {
+            None
+        };
         snapshot.list_in(
             self.partitions,
             &listing,
             self.query.is_descending,
-            &|id| uncertain_keys.is_none_or(|keys| keys.contains(id.key())),
+            &|id| {
+                uncertain_keys
+                    .as_ref()
+                    .is_none_or(|keys| keys.contains(id.key()))
+            },
             &mut |id, entity| {
                 self.stats.scanned_maps.inc();
                 let position = SortKey::new(&[], id.key());

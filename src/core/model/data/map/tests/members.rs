@@ -46,6 +46,27 @@ fn the_check_of_one_new_member_decodes_no_other_member() {
     }
 }
 
+#[test]
+fn a_write_that_makes_a_guard_large_or_small_changes_no_member() {
+    let small = apply(
+        &Entity::default(),
+        1,
+        &[json!({"members": {"sub:bob": "read"}})],
+    );
+    let write = |guard, now_ms, notes| {
+        edit(guard, 2, now_ms, |map| {
+            map.patch(&patch(&json!({"notes": notes})))
+        })
+    };
+    let large = write(&small, 8, json!("x".repeat(70_000)));
+    let emptied = write(&large, 9, Value::Null);
+    assert!(large.is_large() && !small.is_large() && !emptied.is_large());
+    for (before, after) in [(&small, &large), (&large, &emptied)] {
+        let members = FolderMembers::read_change(before, after, 9);
+        assert!(changes(&members).iter().all(Vec::is_empty), "{members:?}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -73,7 +94,10 @@ proptest! {
             let members = FolderMembers::read(guard, now_ms);
             if kind < 10 {
                 let whole = [FolderMembers::read(&before, now_ms), FolderMembers::read(guard, now_ms)];
-                prop_assert_eq!(changes(&FolderMembers::read_change(&before, guard, now_ms)), changes(&whole));
+                // A write can make a guard large, or small again.
+                for [before, after] in [[&before, &*guard], [&padded(&before), guard], [&before, &padded(guard)]] {
+                    prop_assert_eq!(changes(&FolderMembers::read_change(before, after, now_ms)), changes(&whole));
+                }
             }
             let large = padded(guard);
             for names in NAMES.map(|name| [name.to_owned()]) {
