@@ -290,7 +290,7 @@ async fn only_the_own_origin_controls_the_nodes_and_the_next_run_knows_them_all(
     assert!(dev.output.iter().any(|line| line.contains("dev.token")));
     let token = std::fs::read_to_string(data.join("dev.token")).expect("a token");
     let request = http
-        .get(format!("{}/v1/cluster", dev.rows()[2][1]))
+        .get(format!("{}/v1/tokens", dev.rows()[2][1]))
         .bearer_auth(token);
     assert_eq!(request.send().await.expect("a response").status(), 200);
 }

@@ -4,6 +4,7 @@ use std::fs;
 
 use comfy_table::{Table, presets};
 use grapevine_node::Node;
+use grapevine_secret::write_private;
 use grapevine_service::RequestSource;
 use serde_json::json;
 
@@ -78,8 +79,10 @@ async fn login_flag(cluster: &DevCluster, node: &Node) -> anyhow::Result<String>
     }
     let path = cluster.options.data.join("dev.token");
     if !fs::read_to_string(&path).is_ok_and(|token| admits(Some(&token))) {
-        let draft = serde_json::from_value(json!({"name": "grapevine dev", "role": "write"}))?;
-        fs::write(&path, node.handle().tokens().create(&draft).await?.token)?;
+        // With JWTs, the cluster is closed from its start. Nobody else could then store a schema.
+        let draft = serde_json::from_value(json!({"name": "grapevine dev", "role": "admin"}))?;
+        let token = node.handle().tokens().create(&draft).await?.token;
+        write_private(&path, token.as_bytes())?;
         cluster.wait_until_joined().await;
     }
     Ok(format!(
