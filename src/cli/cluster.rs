@@ -328,6 +328,32 @@ impl Wait {
     async fn run(&self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let deadline = Instant::now() + Duration::from_secs(self.seconds);
         loop {
+            let members = self.members(client, deadline).await?;
+            let convergence = self.convergence(client, deadline).await?;
+            // A link can end in between, as in a rejoin. A node alone agrees with all live members.
+            let compared = count_compared(members, &convergence);
+            if compared >= self.members {
+                return output.emit(&convergence, convergence_text);
+            }
+            self.check_time(compared, deadline)?;
+            sleep(MEMBERS_PERIOD).await;
+        }
+    }
+
+    /// Fails with the number of `alive` members, once the time is over.
+    fn check_time(&self, alive: usize, deadline: Instant) -> anyhow::Result<()> {
+        let alive = counted(alive, "member is", "members are");
+        anyhow::ensure!(
+            Instant::now() < deadline,
+            "{alive} alive; expected {}",
+            self.members
+        );
+        Ok(())
+    }
+
+    /// Waits until enough members are alive, and returns the names of all members.
+    async fn members(&self, client: &Client, deadline: Instant) -> anyhow::Result<Vec<String>> {
+        loop {
             let status = match client.cluster().status().await {
                 // The nodes may still be starting.
                 Err(ClientError::Unreachable { .. }) if Instant::now() < deadline => {
@@ -337,18 +363,19 @@ impl Wait {
                 status => status?,
             };
             let alive = status.members.iter().filter(|member| member.alive).count();
-            if alive >= self.members && status.node.unmet.is_none() {
-                break;
-            }
-            if Instant::now() >= deadline {
-                if let Some(reason) = status.node.unmet {
-                    bail!("{}", printable(&reason));
-                }
-                let alive = counted(alive, "member is", "members are");
-                bail!("{alive} alive; expected {}", self.members);
+            let names = status.members.into_iter().map(|member| member.name);
+            match status.node.unmet {
+                None if alive >= self.members => return Ok(names.collect()),
+                None => self.check_time(alive, deadline)?,
+                Some(reason) if Instant::now() >= deadline => bail!("{}", printable(&reason)),
+                Some(_) => {}
             }
             sleep(MEMBERS_PERIOD).await;
         }
+    }
+
+    /// Waits until the members agree.
+    async fn convergence(&self, client: &Client, deadline: Instant) -> anyhow::Result<Convergence> {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let cluster = client.cluster();
@@ -359,7 +386,7 @@ impl Wait {
                 cluster.converged(wait).await?
             };
             if convergence.converged {
-                return output.emit(&convergence, convergence_text);
+                return Ok(convergence);
             }
             if Instant::now() >= deadline {
                 let has_advice = convergence.disagreeing.is_empty();
@@ -381,6 +408,16 @@ impl Wait {
             }
         }
     }
+}
+
+/// Returns the number of `members` that have taken part. A lost member can have a live namesake.
+fn count_compared(mut members: Vec<String>, convergence: &Convergence) -> usize {
+    for name in convergence.uncompared.iter().chain(&convergence.absent) {
+        if let Some(index) = members.iter().position(|member| member == name) {
+            members.swap_remove(index);
+        }
+    }
+    members.len()
 }
 
 fn convergence_text(convergence: &Convergence) -> String {
@@ -438,4 +475,29 @@ fn voters_text(voters: &Voters) -> String {
         ));
     }
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_whose_link_has_ended_does_not_count_as_compared() {
+        let names = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+        for (uncompared, absent, compared) in
+            [("hub", "ship", 2), ("hub hub", "ship", 1), ("new", "", 4)]
+        {
+            let convergence = Convergence {
+                converged: true,
+                disagreeing: Vec::new(),
+                uncompared: names(uncompared),
+                absent: names(absent),
+                reason: None,
+            };
+            assert_eq!(
+                count_compared(names("clinic hub hub ship"), &convergence),
+                compared
+            );
+        }
+    }
 }
