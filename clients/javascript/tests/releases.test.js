@@ -56,7 +56,10 @@ for (const name of readdirSync(RELEASES))
     const current = (/** @type {any} */ { member, ...edit }) =>
       member ? { ...edit, op: "patch", patch: { remove: [member] } } : edit;
     assert.deepEqual(
-      sent.map(({ first_sent, ...edit }) => edit),
+      // Before 0.8.0, a request did not say when an edit was first sent.
+      sent.map(({ first_sent, ...edit }, index) =>
+        "first_sent" in recorded.request.edits[index] ? { ...edit, first_sent } : edit,
+      ),
       recorded.request.edits.map(current),
     );
     const { nickname, title } = (await copy.get("contacts", "logged")) ?? assert.fail();

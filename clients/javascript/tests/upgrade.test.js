@@ -29,6 +29,10 @@ const SCHEMAS = {
   "0.5.0": { version: 3, tables: TABLES },
   "0.6.0": { version: 5, tables: tablesWith(EDIT_INDEXES) },
   "0.7.0": { version: 6, tables: tablesWith({ ...EDIT_INDEXES, members: "members" }) },
+  "0.8.0": {
+    version: 7,
+    tables: tablesWith({ entity: ENTITY, batch: "batch", state: "state", refusal: "refusal.kind", members: "members" }),
+  },
 };
 
 /** @param {string} release It is also the name of the copy. */

@@ -19,7 +19,7 @@ HOST = "127.0.0.2"
 
 def record_leaves(home: Node, checks: Checks) -> list[Node]:
     """Lets three leaves join, and locks the first out. Returns the others. The last has a scope."""
-    scope = {"read": ["logged"], "write": ["{name}/"]}
+    scope = {"read": ["logged*"], "write": ["{name}/"]}
     leaves = []
     for name, status, draft in ("stolen", 401, {}), ("shop", 200, {}), ("kiosk", 200, scope):
         settings = {"http": f"{HOST}:0", "peer": f"{HOST}:0", "join": home.invite_leaves(**draft)}
@@ -39,6 +39,24 @@ def record_leaves(home: Node, checks: Checks) -> list[Node]:
             checks.expect("GET", "/v1/kv/flushed", "", bearer(grant), status=403)
     home.call("DELETE", "/v1/cluster/members/stolen?revoke=true")
     return leaves[1:]
+
+
+def record_absent_leaf(cluster: Cluster, program: Path, checks: Checks) -> None:
+    """Lets a leaf join, and waits until the hubs have evicted it. Their short timer stays set."""
+    home = cluster.nodes[0]
+    for node in cluster.nodes:
+        node.stop()
+        node.settings["max_offline_s"] = 10
+        cluster.start_node(node, program)
+    settings = {"http": f"{HOST}:0", "peer": f"{HOST}:0", "join": home.invite_leaves()}
+    leaf = Node(program, home.data.parent, "clinic", **settings)
+    try:
+        leaf.start(env=ENVIRONMENT).wait_until_ready()
+    finally:
+        leaf.kill()
+    absent = '"absence":{'
+    retry("the eviction", lambda: absent in home.call("GET", "/v1/cluster").body.decode())
+    checks.expect("GET", "/v1/cluster", contains=['"name":"clinic"', absent], needs_directory=True)
 
 
 def record_added_prefix(home: Node, leaf: Node, checks: Checks) -> None:
@@ -124,8 +142,11 @@ def record_cluster(cluster: Cluster, program: Path, folder: Path, is_sharded: bo
     # A clean stop moves the first half to data.redb. The second half stays in the write-ahead log.
     paths = write_all(cluster, "flushed", later)
     users = record_users(cluster, checks, later)
+    if not is_sharded:
+        record_absent_leaf(cluster, program, checks)
     for node in cluster.nodes:
         node.stop()
+        node.settings["max_offline_s"] = None
         cluster.start_node(node, program)
     cluster.converge()
     paths += write_all(cluster, "logged", later)

@@ -133,7 +133,7 @@ def write_all(cluster: Cluster, name: str, later: Checks) -> list[str]:
     renewed = {"json": {"holder": "worker", "token": token}, "needs_directory": True}
     later.expect("POST", f"{lease}/renew", {"token": token}, **renewed)
 
-    rights = [{"role": "read", "collection": kind, "prefix": name} for kind in ("maps", "kv")]
+    rights = [{"role": "read", "collection": kind, "prefix": f"{name}*"} for kind in ("maps", "kv")]
     draft = {"name": name, "rights": rights, "expires_in": 86_400}
     confirmed, suspended, revoked = (home.call("POST", "/v1/tokens", draft).json() for _ in "123")
     home.call("DELETE", f"/v1/tokens/{revoked['id']}")

@@ -280,8 +280,9 @@ class Cluster:
     def converge(self):
         def agrees(node):
             members = node.send("GET", "/v1/cluster").json().get("members", [])
+            present = [member for member in members if not member.get("absence")]
             is_converged = node.send("GET", "/v1/cluster/convergence?wait=5s").status == 200
-            return len(members) == len(self.nodes) and is_converged
+            return len(present) == len(self.nodes) and is_converged
 
         until("equal data", lambda: all(map(agrees, self.nodes)))
 
