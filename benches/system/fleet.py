@@ -1,6 +1,6 @@
 """Measures how the cost of a node grows with its fleet, beside Serf.
 
-    sudo python3 -m benches.system.fleet --save                     about 35 minutes
+    sudo python3 -m benches.system.fleet                            about 35 minutes
     sudo python3 -m benches.system.fleet --sizes 5,12 --seconds 30 idle
 
 join   Hubs without data start at once. Time, memory and connections until they agree.
@@ -35,8 +35,15 @@ from statistics import median
 from tests.system.support.namespaces import private_network
 from tests.system.support.nodes import ENVIRONMENT, FAILURES, Node, cpu_s, new_secret, proc, timed
 
-from . import fleet_report
-from .common import argument_parser, disk_directory, integer_list, parse_with_parts, spawn
+from .common import (
+    argument_parser,
+    disk_directory,
+    integer_list,
+    parse_with_parts,
+    print_header,
+    print_row,
+    spawn,
+)
 
 # The lines of a fleet are metered.
 COMPRESSING = ENVIRONMENT | {"GRAPEVINE_PEER_COMPRESSION": "true"}
@@ -421,7 +428,6 @@ def main():
     parser.add_argument("--sizes", type=integer_list, help=f"hubs or leaves; default: {SIZES}")
     parser.add_argument("--seconds", type=int, help=f"default: {IDLE_S} idle, {LEAF_S} leaf")
     parser.add_argument("--keys", type=int, help="in a burst; default: 300, or 20 above 50 leaves")
-    parser.add_argument("--save", action="store_true", help="update the tables and the chart")
     options = parse_with_parts(parser, SIZES)
     measures = {"join": join, "idle": idle, "serf": serf, "leaf": leaf, "burst": burst}
     measures |= {"chain": chain, "waves": waves}
@@ -431,10 +437,10 @@ def main():
         if part == "serf" and not shutil.which("serf"):
             print("SKIPPED: Serf is not installed")
             continue
-        results = {part: run_part(measures[part], options, options.sizes or SIZES[part])}
-        print(f"\n{fleet_report.tables(results)}\n", flush=True)
-        if options.save:
-            fleet_report.save(results)
+        results = run_part(measures[part], options, options.sizes or SIZES[part])
+        print_header(part, *next(iter(results.values())))
+        for size, figures in reversed(results.items()):
+            print_row(size, *(f"{value:,g}" for value in figures.values()))
 
 
 if __name__ == "__main__":

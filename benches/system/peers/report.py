@@ -76,7 +76,7 @@ def bar(y, label, ratios):
         f'<path d="M{MIDDLE} {y - 4}H{end}" stroke="{color}" stroke-width="16"/>',
         f'<path d="M{left} {y - 8}v8m0 -4H{right}m0 -4v8" stroke="#000" fill="none"/>',
         text(WIDTH - 100, y, "end", f"{middle:.2g}×", "bold"),
-        text(WIDTH - 92, y, "start", f"{low:.2g} to {high:.2g}"),
+        text(WIDTH - 92, y, "start", f"{low:.2g} to {high:.2g}" if len(ratios) > 1 else ""),
     ]
 
 
@@ -90,7 +90,8 @@ def chart(results, sections):
             y += ROW_HEIGHT
             ratios = speedups(results["rows"], row, peer, peer_row)
             parts += bar(y, f"{label}, beside {peer}", ratios)
-    caption = f"Median and range of {len(ratios)} runs, on {machine(results)}"
+    runs = f"Median and range of {len(ratios)} runs" if len(ratios) > 1 else "One run"
+    caption = f"{runs}, on {machine(results)}"
     return "\n".join(
         [
             f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {y + 2 * ROW_HEIGHT}" '

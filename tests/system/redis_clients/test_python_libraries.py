@@ -1,4 +1,4 @@
-"""The Python libraries of docs/interfaces/redis.md. Each writes on one node and reads on another."""
+"""The Python libraries of docs/interfaces/redis.md. Each writes and reads on two nodes."""
 
 import re
 import sys
