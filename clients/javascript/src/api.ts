@@ -104,6 +104,9 @@ export type NewToken = TokenInfo & {
  * The photo of a contact: its address, but not its bytes.
  */
 export type Photo =
+  /**
+   * The nodes have the photo.
+   */
   | {
       /**
        * The size in bytes.
@@ -118,12 +121,18 @@ export type Photo =
        */
       media_type: string;
     }
+  /**
+   * The photo is on the web. The nodes have not checked it.
+   */
   | {
       /**
        * The URI, with the scheme http or https.
        */
       uri: string;
     }
+  /**
+   * The photo came from an imported card, and cannot be read.
+   */
   | {
       /**
        * The reason.
@@ -380,6 +389,8 @@ export interface AcquireBody {
 export interface AddBody {
   /**
    * The amount, which may be negative. The default is 1.
+   *
+   * @default 1
    */
   by?: number | bigint;
 }
@@ -1127,7 +1138,11 @@ export interface ContactPatch {
    */
   address?: string | null;
   addresses?:
-    | (AddressBody[] | null)
+    | AddressBody[]
+    | null
+    /**
+     * Patches by entry id. A new id adds an entry, and null removes one.
+     */
     | {
         [k: string]: {
           /**
@@ -1177,7 +1192,11 @@ export interface ContactPatch {
    */
   department?: string | null;
   emails?:
-    | (EmailBody[] | null)
+    | EmailBody[]
+    | null
+    /**
+     * Patches by entry id. A new id adds an entry, and null removes one.
+     */
     | {
         [k: string]: {
           /**
@@ -1195,7 +1214,11 @@ export interface ContactPatch {
         } | null;
       };
   groups?:
-    | (string[] | null)
+    | string[]
+    | null
+    /**
+     * True enters the group with this name. False and null leave it.
+     */
     | {
         [k: string]: boolean | null;
       };
@@ -1222,7 +1245,11 @@ export interface ContactPatch {
    */
   organization?: string | null;
   phones?:
-    | (PhoneBody[] | null)
+    | PhoneBody[]
+    | null
+    /**
+     * Patches by entry id. A new id adds an entry, and null removes one.
+     */
     | {
         [k: string]: {
           /**
@@ -1250,7 +1277,11 @@ export interface ContactPatch {
    */
   title?: string | null;
   urls?:
-    | (UrlBody[] | null)
+    | UrlBody[]
+    | null
+    /**
+     * Patches by entry id. A new id adds an entry, and null removes one.
+     */
     | {
         [k: string]: {
           /**
@@ -2794,7 +2825,9 @@ export interface NodeStatus {
 /**
  * No body, or an empty object.
  */
-export interface Nothing {}
+export interface Nothing {
+  [k: string]: never;
+}
 /**
  * The number under a key.
  */
@@ -3250,6 +3283,8 @@ export interface Problem {
 export interface PruneFilesBody {
   /**
    * Counts the files, and deletes nothing.
+   *
+   * @default false
    */
   dry_run?: boolean;
   /**
@@ -3259,6 +3294,8 @@ export interface PruneFilesBody {
   older_than?: Duration;
   /**
    * Only files whose keys begin with this text. Records under all prefixes can name them.
+   *
+   * @default ""
    */
   prefix?: string;
 }
@@ -3700,12 +3737,14 @@ export interface SetPatch {
    * Strings, or bytes such as `{"$base64": "AP8="}`.
    *
    * @maxItems 1000
+   * @default []
    */
   add?: unknown[];
   /**
    * Members in the same form. None of them may be in `add`.
    *
    * @maxItems 1000
+   * @default []
    */
   remove?: unknown[];
 }

@@ -491,7 +491,7 @@ export class Grapevine {
  * @param {AbortSignal} [signal]
  */
 async function retryThrottled(send, signal) {
-  for (let budgetMs = MAX_THROTTLE_MS; ; ) {
+  for (let budgetMs = MAX_THROTTLE_MS; ;) {
     try {
       return await send();
     } catch (error) {

@@ -269,7 +269,7 @@ for (let seed = SEED; seed < SEED + HISTORIES; seed++)
     try {
       await device.start();
       await device.settle();
-      for (const names = Object.keys(ACCIDENTS); names.length; ) {
+      for (const names = Object.keys(ACCIDENTS); names.length;) {
         const [name] = names.splice(device.choose([...names.keys()]), 1);
         device.log.push(name);
         await ACCIDENTS[name](device);

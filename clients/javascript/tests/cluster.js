@@ -348,7 +348,7 @@ export class ReverseProxy {
  * @returns {Promise<T>}
  */
 export async function until(holds, what, seconds = 30) {
-  for (const deadline = Date.now() + seconds * 1_000; Date.now() < deadline; ) {
+  for (const deadline = Date.now() + seconds * 1_000; Date.now() < deadline;) {
     const result = await holds();
     if (result) return result;
     await new Promise((resolve) => setTimeout(resolve, 20));

@@ -42,7 +42,7 @@ test("a record with too much JSON stops no copy, no list and no dump", async (co
   // Each of these fits, but all together do not.
   for (const name of "abcdef") await client.kv.put(`team/${name}`, text);
   const keys = [];
-  for (let since = /** @type {string | null | undefined} */ (undefined); since !== null; ) {
+  for (let since = /** @type {string | null | undefined} */ (undefined); since !== null;) {
     /** @type {import("../src/api.js").ChangesPage} */
     const page = await client.request("GET", "/v1/changes", { query: { collection: "kv", since } });
     keys.push(...page.items.flatMap(({ key, value }) => (value?.text === text ? key.at(-1) : [])));

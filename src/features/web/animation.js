@@ -21,7 +21,7 @@ for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
   /** @type {string[]} */
   const frames = [];
   const record = async (/** @type {number} */ durationMs) => {
-    for (const end = Date.now() + durationMs; Date.now() < end; ) {
+    for (const end = Date.now() + durationMs; Date.now() < end;) {
       const [began, file] = [Date.now(), join(folder, `${frames.length}.png`)];
       await Promise.all([page.screenshot().then((png) => writeFile(file, png)), pause(FRAME_MS)]);
       frames.push("-d", `${Date.now() - began}`, file);

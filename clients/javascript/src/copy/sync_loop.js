@@ -64,7 +64,7 @@ export function runSyncLoop(client, scopes, sync, signal) {
   };
   const watchSoon = throttle(watch, CHANGES_PAUSE_MS);
   const run = async () => {
-    for (let backoffMs = MIN_RETRY_MS; !signal.aborted; ) {
+    for (let backoffMs = MIN_RETRY_MS; !signal.aborted;) {
       pause = new AbortController();
       const woken = new Promise((resolve) => pause.signal.addEventListener("abort", resolve));
       // Without a stream, the copy polls. Its state has the error, if that concerns the data too.

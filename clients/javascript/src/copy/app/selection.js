@@ -125,7 +125,7 @@ export class Selection {
     let next = 0;
     for (const row of added.filter(this.#matches).sort(this.compare)) {
       let low = next;
-      for (let high = old.length; low < high; ) {
+      for (let high = old.length; low < high;) {
         const middle = (low + high) >>> 1;
         if (this.compare(old[middle], row) < 0) low = middle + 1;
         else high = middle;

@@ -208,7 +208,7 @@ export class Session {
   async whenDownloaded(collection, prefix) {
     await this.#recovery;
     // A new token replaces the store, and the next one has its own first download.
-    for (let ready; ready !== this.ready; ) {
+    for (let ready; ready !== this.ready;) {
       ready = this.ready;
       await (await ready).whenDownloaded(collection, prefix);
     }
@@ -222,7 +222,7 @@ export class Session {
   async sync() {
     this.files.retry();
     if (this.#isCleared) await this.client.renewToken();
-    for (let ready; ready !== this.ready; ) {
+    for (let ready; ready !== this.ready;) {
       ready = this.ready;
       await (await ready).sync();
     }

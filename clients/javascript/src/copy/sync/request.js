@@ -224,7 +224,7 @@ async function readLinked(queue, due) {
   // A breadth-first search: each record and each batch is read once.
   const visited = new Set();
   const isNew = (/** @type {string} */ link) => !visited.has(link) && visited.add(link);
-  for (let found = isWholeQueue ? [] : due; found.length; ) {
+  for (let found = isWholeQueue ? [] : due; found.length;) {
     const reads = found.flatMap((edit) => [
       !isCount(edit) && isNew(`${edit.collection} ${edit.key}`) ? editsOf(queue, edit) : [],
       edit.batch && isNew(edit.batch) ? queue.list(indexRange("batch", edit.batch)) : [],

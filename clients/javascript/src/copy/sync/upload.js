@@ -174,7 +174,7 @@ export class Uploader {
       globalThis.navigator?.onLine === false ||
       Math.abs(Date.now() - this.#heardAt) > MAX_SILENCE_MS;
     if (isSilent || requestBytes(first) >= MIN_BLOCKED_BYTES) await this.#ping();
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       const response = await this.#send();
       if (response) await onSent(response.results);
       isLast = response?.isQueueEmpty ?? true;
@@ -283,7 +283,7 @@ export class Uploader {
 
   /** @param {PendingEdit[]} recent @param {number} first The index of the first edit to send. */
   async #repeat(recent, first) {
-    for (let start = first; start < recent.length; ) {
+    for (let start = first; start < recent.length;) {
       const request = fitting(groupsOf(recent.slice(start)), this.#size.bytes);
       let missing = request;
       try {
