@@ -1,7 +1,7 @@
 """Runs the `sh` blocks of the tutorials on free ports. A `text` block is expected output.
 
 The page of the playground has their set-up. Its first block builds and installs. Here, the fixtures
-do that.
+do that. The pages on leases and troubleshooting need only `grapevine dev`, so they run here too.
 """
 
 import os
@@ -66,6 +66,28 @@ def test_the_commands_of_the_playground_show_a_conflict(program, installed_clien
     script = re.sub("|".join(ports), lambda port: ports[port[0]], script)
     output = run_script(script, tmp_path, program, installed_client)
     assert "Captain" in output.split(SEPARATOR)[1]
+
+
+def test_the_commands_on_leases_and_on_troubleshooting_run(program, installed_client, tmp_path):
+    require("curl", "curl")
+    require("jq", "jq")
+    (tmp_path / "report.sh").write_text("#!/bin/sh\necho report $GRAPEVINE_FENCING_TOKEN\n")
+    (tmp_path / "report.sh").chmod(0o755)
+    leases = re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/interfaces/leases.md").read_text())
+    troubleshooting = "docs/operations/troubleshooting.md"
+    script = f"""export GRAPEVINE_NODE=localhost:7801
+        curl() {{ command curl --silent --fail-with-body "$@"; }}
+        grapevine dev --empty {DEV_FLAGS} & {WAIT_FOR_DEV}
+        {"".join(leases).replace("ann bob eve", "node-1 node-2 node-3")}
+        {code_block(troubleshooting, "sh", "readyz")}
+        echo {SEPARATOR}; grapevine kv get report; grapevine kv get report/state; echo {SEPARATOR}
+        kill $!; wait $!
+        {code_block(troubleshooting, "sh", "salvage")}"""
+    script = script.replace("/var/lib/grapevine", "grapevine-data/node-1")
+    script = script.replace("7801", free_ports()["7801"])
+    before, values, _ = run_script(script, tmp_path, program, installed_client).split(SEPARATOR)
+    assert re.search(r"(?m)^report \d+$", before)
+    assert values.count("done") == 2
 
 
 @pytest.mark.parametrize("name", ["phone-book", "key-value-store", "visit-counter", "one-worker"])
