@@ -85,9 +85,12 @@ def test_the_commands_on_leases_and_on_troubleshooting_run(program, installed_cl
         {code_block(troubleshooting, "sh", "salvage")}"""
     script = script.replace("/var/lib/grapevine", "grapevine-data/node-1")
     script = script.replace("7801", free_ports()["7801"])
-    before, values, _ = run_script(script, tmp_path, program, installed_client).split(SEPARATOR)
-    assert re.search(r"(?m)^report \d+$", before)
+    output = run_script(script, tmp_path, program, installed_client)
+    running, values, stopped = output.split(SEPARATOR)
+    assert re.search(r"(?m)^report \d+$", running)
+    assert "3 members" in running
     assert values.count("done") == 2
+    assert " 0 errors" in stopped and " 0 losses" in stopped
 
 
 @pytest.mark.parametrize("name", ["phone-book", "key-value-store", "visit-counter", "one-worker"])

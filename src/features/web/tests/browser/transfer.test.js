@@ -155,6 +155,21 @@ test("the page knows the refusals by the words that a node uses", async () => {
   for (const phrase of Object.values(REFUSAL_PHRASES).flat()) assert(code.includes(phrase), phrase);
 });
 
+test("the file of an evicted site is refused with the steps that bring it back", async () => {
+  const quay = await startSite("quay", 1300);
+  const trawler = await startSite("trawler", 360);
+  await read(trawler.page, await save(quay.page), /You now have|Nothing new/);
+  await read(quay.page, await save(trawler.page), /You now have|Nothing new/);
+  execFileSync(program, ["cluster", "forget", "trawler", "--yes", "--node", quay.node.url], { stdio: "pipe" });
+
+  await quay.api.contacts.put("bo", { name: "Bo Lind" });
+  await trawler.api.contacts.put("cy", { name: "Cy Dahl" });
+  await read(quay.page, await save(trawler.page), "The other site was out of touch for too long");
+  await read(trawler.page, await save(quay.page), "Contacts: 1 new");
+  await read(quay.page, await save(trawler.page), "You now have the changes from trawler");
+  assert.equal((await quay.api.contacts.get("cy")).name, "Cy Dahl");
+});
+
 test("a backup shows its progress, is saved only when it is complete, and restores", async (t) => {
   const { api, node, context } = await startSite("tug", 1300);
   await context.close();
