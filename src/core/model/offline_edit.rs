@@ -43,6 +43,7 @@ use super::{
 pub(crate) use duplicates::Duplicates;
 pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
 pub use edit_marker::{has_edit_marker, writes_of};
+pub use late_edits::{ForgottenTombstones, register_clearing};
 pub use lww_map::{remove, restore_hidden};
 pub use retries::{MAX_EDIT_MARKER_BYTES, apply_once};
 

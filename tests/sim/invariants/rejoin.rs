@@ -1,8 +1,8 @@
 //! Invariant 9: after a rejoin a node holds nothing that the other side covers and does not hold.
-//! A value that only this node had is later than all that was collected, because a tombstone that
-//! another node still holds could win over an earlier one.
+//! A value that only this node had is later than all that was collected, or it deletes that,
+//! because a tombstone that another node still holds could win over an earlier one.
 
-use grapevine_crdt::raw::{Dot, FieldKey, Value};
+use grapevine_crdt::raw::{CausalContext, Cell, Dot, FieldKey, Value};
 use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
 use super::{Invariant, Observation};
@@ -43,11 +43,12 @@ fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), Str
         }
         let theirs = rejoin.stored.iter().find(|(stored, _)| stored == id);
         let theirs: &[CellName] = theirs.map_or(&[], |(_, names)| names);
-        // A clearing of all collected writes leaves none that could win, on any node.
-        let is_cleared = entity.clearings().any(|cleared| {
+        let covers_collected = |context: &CausalContext| {
             let mut collected = rejoin.frontier.vector.iter();
-            collected.all(|(replica, seq)| cleared.covers(Dot::new(replica, seq)))
-        });
+            collected.all(|(replica, seq)| context.covers(Dot::new(replica, seq)))
+        };
+        // A clearing of all collected writes leaves none that could win, on any node.
+        let is_cleared = entity.clearings().any(covers_collected);
         let is_exposed = entity.is_visible() && !is_cleared;
         for (key, cell) in entity.cells() {
             let dot = cell.dot;
@@ -68,9 +69,15 @@ fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), Str
             let wins = entity
                 .field(key)
                 .is_some_and(|field| field.winner().dot == dot);
+            // A collected tombstone had lost against a value of the peer.
+            let protects = |other: &Cell| {
+                covers_collected(&other.seen)
+                    || (other.bytes().is_some() && theirs.contains(&CellName::new(key, other)))
+            };
+            let is_exposed = is_exposed && !entity.cells_of(key).any(protects);
             if can_lose && wins && is_exposed && cell.rank <= rejoin.frontier.rank {
                 return Err(format!(
-                    "the peer does not know {dot:?} of {id}, and its time was not raised"
+                    "the peer does not know {dot:?} of {id}, and a collected tombstone can hide it"
                 ));
             }
         }

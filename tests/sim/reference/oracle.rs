@@ -69,13 +69,28 @@ impl World {
     /// Compares the data of users with the merge of what clients have written. That model has no
     /// timer, no garbage collection, and none of the writes of a rejoin.
     pub(crate) fn compare_with_client_writes(&self) -> Result<(), String> {
+        self.compare_without_timers(|id, _| id.collection().is_of_users())
+    }
+
+    /// Checks what still holds when deletions are forgotten: a deleted key-value can be back, but a
+    /// put that is the last write of its key is visible.
+    pub(crate) fn compare_order_of_puts(&self) -> Result<(), String> {
+        self.compare_without_timers(|id, expected| {
+            id.collection() == Collection::Kv && expected.is_visible()
+        })
+    }
+
+    fn compare_without_timers(
+        &self,
+        is_compared: impl Fn(&EntityId, &Entity) -> bool,
+    ) -> Result<(), String> {
         for (partition, writes) in &self.history.partitions {
             let is_of_client = |dot| !self.history.rewritten.contains(&(*partition, dot));
             let stored = PartitionContents::from_rows(&self.nodes[0].rows, *partition);
             for (id, expected) in fold(writes, is_of_client) {
                 let is = visible_values(stored.entities.get(&id));
                 let should = visible_values(Some(&expected));
-                if id.collection().is_of_users() && is != should {
+                if is_compared(&id, &expected) && is != should {
                     return Err(format!(
                         "{id} shows {is:?}, but without timers {should:?}; all that was written is {:?}",
                         writes.entities.get(&id)

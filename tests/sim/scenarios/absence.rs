@@ -186,6 +186,65 @@ fn deletions_that_the_first_peer_has_collected_lose_to_unseen_edits_on_all_nodes
     }
 }
 
+/// The ships 2 and 3 make the changes `early` and `late`, and the others then make the `deletion`.
+/// Node 0 collects it, and node 1 does not. The ship `first` returns through node 0.
+fn two_ships(
+    id: &EntityId,
+    before: Change,
+    [early, late, deletion]: [Change; 3],
+    first: usize,
+) -> World {
+    let mut world = world(4, None);
+    world.gather();
+    world.write_durably(0, id, before);
+    world.agree();
+    world.cut_off(&[2, 3]);
+    world.network.away = vec![2, 3];
+    world.disconnect_both(2, 3);
+    for (number, change) in [(2, early), (3, late), (1, deletion)] {
+        world.now_ms += 1_000;
+        world.write_durably(number, id, change);
+    }
+    world.evict_for_long(0, &[2, 3]);
+    world.collect_at(0);
+    let has_tombstone = |number| world.entity(number, id).is_garbage();
+    assert_eq!((has_tombstone(0), has_tombstone(1)), (false, true));
+    world.disconnect_both(0, 1);
+    world.network.join();
+    for ship in [first, 5 - first] {
+        world.network.away.retain(|away| *away != ship);
+        for _ in 0..4 {
+            world.connect(0, ship);
+            world.agree();
+            world.read_member_lists();
+            world.tick(2_000);
+        }
+    }
+    world.reunite();
+    world.converge();
+    assert_eq!(world.repairs, 0, "no repair was needed");
+    world
+}
+
+#[test]
+fn the_later_edit_of_two_ships_wins_whichever_returns_first() {
+    use Change::{Delete, Put, Set, Unset};
+    let key = ids_in_one_partition(Collection::Kv, 1).remove(0);
+    let contact = ids_in_one_partition(Collection::Contacts, 1).remove(0);
+    for first in [2, 3] {
+        let world = two_ships(&key, Put(1), [Put(7), Put(8), Delete], first);
+        assert!(world.all_show(&key, &[("value", 8)]), "{first}");
+        let notes = [Set("note", 7), Set("note", 8), Unset("note")];
+        let world = two_ships(&contact, Set("name", 1), notes, first);
+        assert!(
+            world.all_show(&contact, &[("name", 1), ("note", 8)]),
+            "{first}"
+        );
+    }
+    let world = two_ships(&key, Put(1), [Put(7), Delete, Delete], 2);
+    assert!(world.all_show(&key, &[]));
+}
+
 #[test]
 fn without_a_rejoin_of_evicted_nodes_repair_is_needed() {
     let (world, _) = away_from_one(Some(Fault::ReturnsAsAnybody), 1, false);

@@ -16,8 +16,8 @@ const MONTH_MS: u64 = RETENTION.position_ttl_ms;
 /// The time before the ship leaves.
 const HARBOUR_MS: u64 = 2 * MONTH_MS;
 
-/// Runs a voyage, and returns the world at the return of the ship.
-fn voyage(seed: u64, fault: Option<Fault>) -> World {
+/// Runs a voyage of so many `ships`, and returns the world at their return.
+fn voyage(seed: u64, ships: usize, fault: Option<Fault>) -> World {
     let days = [45, 100, 400][usize::try_from(seed % 3).expect("a small number")];
     let return_ms = HARBOUR_MS + days * MONTH_MS / 30;
     // The cost of a run grows with the square of its nodes.
@@ -31,26 +31,27 @@ fn voyage(seed: u64, fault: Option<Fault>) -> World {
     world.settings.write_period_ms *= return_ms / MONTH_MS;
     world.start();
     while world.step(HARBOUR_MS) {}
-    // No other node depends on the last one for its links.
-    let ship = world.nodes.len() - 1;
-    world.network.away = Some(ship);
+    // No other node depends on the last ones for its links.
+    world.network.away = (1..world.nodes.len()).rev().take(ships).collect();
     world.last_contact_ms = Some(world.true_ms());
-    let store = world.nodes[ship].store;
+    let stores: Vec<_> = (world.network.away.iter())
+        .map(|ship| world.nodes[*ship].store)
+        .collect();
     for day_ms in (HARBOUR_MS + MONTH_MS..return_ms).step_by(500) {
         while world.step(day_ms) {}
-        for (incarnation, listed) in world.members(0) {
-            if listed == store {
+        for (incarnation, store) in world.members(0) {
+            if stores.contains(&store) {
                 world.evict_entry(0, incarnation, store);
             }
         }
     }
     while world.step(return_ms) {}
-    world.network.away = None;
+    world.network.away.clear();
     world
 }
 
 fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
-    let mut world = voyage(seed, fault);
+    let mut world = voyage(seed, 1, fault);
     let took_ms = heal_and_compare(&mut world)?;
     if !world.disturbed {
         world.compare_with_client_writes()?;
@@ -71,8 +72,15 @@ fn a_late_edit_is_later_than_a_deletion_that_its_client_had_read() {
 
 #[test]
 #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
-fn nodes_agree_and_count_right_after_the_hold_has_ended() {
-    let run = |seed| heal_and_compare(&mut voyage(seed, Some(Fault::HoldsNothing)));
+fn nodes_agree_count_right_and_keep_the_order_of_puts_after_the_hold_has_ended() {
+    let run = |seed| {
+        let mut world = voyage(seed, 2, Some(Fault::HoldsNothing));
+        let took_ms = heal_and_compare(&mut world)?;
+        if !world.disturbed {
+            world.compare_order_of_puts()?;
+        }
+        Ok(took_ms)
+    };
     assert_seeds_pass(run, "after_the_hold");
 }
 

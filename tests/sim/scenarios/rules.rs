@@ -310,13 +310,9 @@ fn a_rejoin_has_to_write_unseen_edits_again() {
 }
 
 #[test]
-fn a_rejoin_has_to_write_edits_again_with_new_timestamps() {
+fn a_rejoin_has_to_compare_edits_with_the_time_of_the_gc_frontier() {
     let edit = [("value", 7)];
-    assert_needed(
-        Fault::IssuesWithoutFreshTimes,
-        edited_before_it_was_deleted,
-        &edit,
-    );
+    assert_needed(Fault::IgnoresLateEdits, edited_before_it_was_deleted, &edit);
 }
 
 #[test]
@@ -525,7 +521,7 @@ fn random_runs_fail_without_each_rule() {
         Fault::JoinsReports,
         Fault::RejoinsWithoutDropping,
         Fault::RejoinsWithoutIssuing,
-        Fault::IssuesWithoutFreshTimes,
+        Fault::IgnoresLateEdits,
         Fault::MakesWithoutClearing,
         Fault::CountsWhatIsNotWhole,
         Fault::ImportsFromTheEvicted,

@@ -108,8 +108,8 @@ pub(crate) enum Fault {
     RejoinsWithoutDropping,
     /// A rejoin writes no edit again.
     RejoinsWithoutIssuing,
-    /// A rejoin writes edits again with their old timestamps.
-    IssuesWithoutFreshTimes,
+    /// A rejoin takes no edit for older than the GC frontier.
+    IgnoresLateEdits,
     /// A machine that went back to a snapshot writes on under its old incarnation although the
     /// clock leapt.
     IgnoresLeaps,

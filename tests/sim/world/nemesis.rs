@@ -26,7 +26,7 @@ impl World {
             6 if self.is_sharded() && self.settings.disturbs => self.lose_disk(number),
             6 if self.is_sharded() => self.isolate(number),
             // A bundle would be a contact.
-            6 if self.network.away.is_some() => {}
+            6 if !self.network.away.is_empty() => {}
             6 => self.send_bundle(),
             7 => {
                 let disk = self.nodes[number].disk.clone();

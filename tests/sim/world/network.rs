@@ -31,8 +31,8 @@ pub(crate) struct Packet {
 pub(crate) struct Network {
     /// Nodes on different sides do not reach each other.
     sides: Vec<u8>,
-    /// This node reaches no other, whatever the sides are.
-    pub(crate) away: Option<usize>,
+    /// These nodes reach no other, whatever the sides are.
+    pub(crate) away: Vec<usize>,
     /// The time at which the last message of each lane arrives.
     last_ms: BTreeMap<(usize, usize, Lane), u64>,
     /// The time until which each lane of a slow link is busy.
@@ -66,7 +66,7 @@ impl Network {
     pub(crate) fn new(nodes: usize) -> Self {
         Self {
             sides: vec![0; nodes],
-            away: None,
+            away: Vec::new(),
             last_ms: BTreeMap::new(),
             busy_ms: BTreeMap::new(),
             bytes: 0,
@@ -82,8 +82,8 @@ impl Network {
     }
 
     pub(crate) fn reach(&self, one: usize, other: usize) -> bool {
-        let is_away = |number| self.away == Some(number);
-        self.sides[one] == self.sides[other] && is_away(one) == is_away(other)
+        let is_cut_off = one != other && (self.away.contains(&one) || self.away.contains(&other));
+        self.sides[one] == self.sides[other] && !is_cut_off
     }
 }
 

@@ -321,8 +321,8 @@ impl Node {
                     }
                 }
                 Job::Apply(ticket, op, announced) => {
-                    let outcome = if fault == Some(Fault::IssuesWithoutFreshTimes) {
-                        write_batch.apply(issued_long_ago(op, self.incarnation), announced)
+                    let outcome = if fault == Some(Fault::IgnoresLateEdits) {
+                        write_batch.apply(without_late_edits(op, self.incarnation), announced)
                     } else {
                         write_batch.apply_as(op, announced, || self.incarnation)
                     };
@@ -533,8 +533,8 @@ fn collect(
     outcome.expect("rows in memory can be read");
 }
 
-/// Changes a rejoin so that it writes edits again with old timestamps.
-fn issued_long_ago(mut op: Op, replica: ReplicaId) -> Op {
+/// Changes a rejoin so that it takes no edit for older than the GC frontier.
+fn without_late_edits(mut op: Op, replica: ReplicaId) -> Op {
     if let Claim::Rejoin(rejoin) = &mut op.claim {
         let time = Timestamp::from_unix_ms(1);
         rejoin.rewrite = Some(CellRewrite {

@@ -1,18 +1,20 @@
-//! Late edits: those from before the horizon. They keep their times, so they can be older than a
-//! deletion that one node has garbage-collected and another still has.
+//! Late edits: those of a device from before the horizon, and those that a member brings when it
+//! rejoins. They keep their times, so they can be older than a deletion that one node has
+//! garbage-collected and another still has.
 //!
 //! Such a deletion would hide the edit on only some nodes. So the edit deletes it on all:
 //!
 //! | the deletion of | is deleted by |
 //! |---|---|
 //! | a key-value | a clearing in the write of the edit |
-//! | a field of a contact | the causal context of the new value |
+//! | a field of a contact | a causal context in that field |
 //! | a whole contact | the clearing that each new contact has |
 //!
 //! Maps and sets need nothing, because their tombstones have no time, and hide no other value.
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, FieldCell, FieldKey, LwwMapView, Rank, Seq, Value, VersionVector,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMapView, Rank, Seq, Value,
+    VersionVector,
 };
 
 use super::{EditOutcome, MergeContext, OfflineEdit};
@@ -62,22 +64,29 @@ impl MergeContext<'_> {
     /// because a tombstone of a register does not name the value that it has replaced, and an
     /// evicted node may still have that value.
     pub(crate) fn register_clearing(&self) -> Option<FieldCell> {
-        if !self.is_late() {
-            return None;
-        }
-        // The increments of the key must stay. A vector cannot leave out a single write.
-        let staying = self.entity.cells().filter_map(|(key, cell)| {
-            (key.attribute().is_some() && !key.is_edit_marker()).then_some(cell.dot)
-        });
-        let mut cleared = self.vector.clone();
-        for dot in staying.chain([self.dot]) {
-            if cleared.covers(dot) {
-                cleared = cleared.with([(dot.replica, Seq::new(dot.seq.get() - 1))]);
-            }
-        }
-        let clearing = || LwwMapView::new(self.entity).clearing(&cleared, self.dot);
-        (!cleared.is_empty()).then(clearing)
+        self.is_late()
+            .then(|| register_clearing(self.entity, self.vector, self.dot))?
     }
+}
+
+/// Returns the clearing by which the write `dot` to a register wins over the `forgotten` writes.
+#[must_use]
+pub fn register_clearing(
+    entity: &Entity,
+    forgotten: &VersionVector,
+    dot: Dot,
+) -> Option<FieldCell> {
+    // The increments of the key must stay. A vector cannot leave out a single write.
+    let staying = entity.cells().filter_map(|(key, cell)| {
+        (key.attribute().is_some() && !key.is_edit_marker()).then_some(cell.dot)
+    });
+    let mut cleared = forgotten.clone();
+    for dot in staying.chain([dot]) {
+        if cleared.covers(dot) {
+            cleared = cleared.with([(dot.replica, Seq::new(dot.seq.get() - 1))]);
+        }
+    }
+    (!cleared.is_empty()).then(|| LwwMapView::new(entity).clearing(&cleared, dot))
 }
 
 /// Lets `decide` make the edit of a contact. If it is late, it meets the contact without the
@@ -93,7 +102,9 @@ pub(super) fn replacing_forgotten(
     if !context.is_late() || !stored.is_visible() {
         return decide(context);
     }
-    let forgotten = forgotten_writes(context);
+    let mut forgotten = context.forgotten.vector.meet(context.vector);
+    forgotten.join(&context.frontier.vector);
+    let forgotten = ForgottenTombstones::new(stored, &forgotten);
     // Beside a value, a tombstone has either lost, or is collected nowhere.
     let has_value = |key: &FieldKey| {
         stored
@@ -101,7 +112,7 @@ pub(super) fn replacing_forgotten(
             .any(|cell| cell.value != Value::Tombstone)
     };
     let is_forgotten = |key: &FieldKey, cell: &Cell| {
-        !cell.is_marker() && forgotten.covers(cell.dot) && !has_value(key)
+        !cell.is_marker() && forgotten.writes.covers(cell.dot) && !has_value(key)
     };
     let mut entity = stored.clone();
     // A tombstone that the client has read stays, because the edit must rank above it.
@@ -112,35 +123,53 @@ pub(super) fn replacing_forgotten(
     });
     for FieldCell { field, cell } in cells.cells_mut() {
         if cell.bytes().is_some() && !has_value(field) {
-            cell.seen.merge(&forgotten);
-            for tombstone in stored.cells_of(field) {
-                if is_forgotten(field, tombstone) {
-                    cell.seen.merge(&tombstone.seen);
-                }
-            }
+            cell.seen.merge(&forgotten.context(field));
         }
     }
     (cells, outcome)
 }
 
-/// Returns the writes to the contact whose tombstones this node or another may have collected.
-fn forgotten_writes(context: MergeContext<'_>) -> CausalContext {
-    let mut forgotten = context.forgotten.vector.meet(context.vector);
-    forgotten.join(&context.frontier.vector);
-    let cells = context.entity.cells();
-    let writers: VersionVector = cells
-        .flat_map(|(_, cell)| cell.named_dots())
-        .map(|dot| (dot.replica, dot.seq))
-        .collect();
-    // A leaf with a scope never gets the writes of other scopes, and could not collect a cell that
-    // names them. Each deletion of a field also writes a value, so the contact names its writer.
-    let is_hidden = |replica| {
-        replica == LeafScope::MARK
-            || (LeafId::is_scoped(replica) && writers.get(replica) == Seq::ZERO)
-    };
-    forgotten
-        .iter()
-        .filter(|(replica, _)| !is_hidden(*replica))
-        .map(|(replica, seq)| Dot::new(replica, seq))
-        .collect()
+/// The tombstones in the fields of a contact that this node or another may have collected.
+#[derive(Debug)]
+pub struct ForgottenTombstones<'a> {
+    contact: &'a Entity,
+    writes: CausalContext,
+}
+
+impl<'a> ForgottenTombstones<'a> {
+    /// Takes the `forgotten` writes of the contact's partition.
+    #[must_use]
+    pub fn new(contact: &'a Entity, forgotten: &VersionVector) -> Self {
+        let writers: VersionVector = contact
+            .cells()
+            .flat_map(|(_, cell)| cell.named_dots())
+            .map(|dot| (dot.replica, dot.seq))
+            .collect();
+        // A leaf with a scope never gets the writes of other scopes, and could not collect a cell
+        // that names them. Each deletion of a field also writes a value, so the contact names its
+        // writer.
+        let is_hidden = |replica| {
+            replica == LeafScope::MARK
+                || (LeafId::is_scoped(replica) && writers.get(replica) == Seq::ZERO)
+        };
+        let writes = forgotten
+            .iter()
+            .filter(|(replica, _)| !is_hidden(*replica))
+            .map(|(replica, seq)| Dot::new(replica, seq))
+            .collect();
+        Self { contact, writes }
+    }
+
+    /// Returns the causal context that replaces those of `field`. It would replace an old value
+    /// too, so the field must have none.
+    #[must_use]
+    pub fn context(&self, field: &FieldKey) -> CausalContext {
+        let mut seen = self.writes.clone();
+        for tombstone in self.contact.cells_of(field) {
+            if self.writes.covers(tombstone.dot) {
+                seen.merge(&tombstone.seen);
+            }
+        }
+        seen
+    }
 }

@@ -12,8 +12,8 @@ pub struct Frontier {
     /// Covers the writes whose cells were collected, and all writes before them. It may also cover
     /// cells that are still held.
     pub vector: VersionVector,
-    /// The greatest time of the collected cells, except those of topics. A rejoin raises older
-    /// edits above it.
+    /// The greatest time of the collected cells, except those of topics. An older edit is late:
+    /// it can meet a tombstone that only some nodes still have.
     pub rank: Rank,
 }
 

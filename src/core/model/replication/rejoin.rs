@@ -6,7 +6,7 @@
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use crate::{CellName, EntityId, Frontier, LeafId};
+use crate::{CellName, Collection, EntityId, Frontier, LeafId, TopicEntity, read_topic_key};
 
 /// The state of one partition of a peer. It only names the cells, because earlier operations have
 /// already stored them.
@@ -89,9 +89,30 @@ pub enum RewriteKind {
     /// The repair of a clock, with the earliest and the latest valid time. Cells with a time
     /// outside this range get a new one.
     ClockRepair(Timestamp, Timestamp),
+    /// A rejoin in a log of directory format 20 or earlier, in which no late edit keeps its time.
+    RaisingRejoin {
+        /// As in [`Self::Rejoin`].
+        now: Timestamp,
+    },
     /// The normal rejoin drops collected cells, and can also rewrite cells with new dots.
     Rejoin {
         /// A time after all writes that the two nodes know.
         now: Timestamp,
     },
+}
+
+impl RewriteKind {
+    /// Returns true if an edit of `id` keeps its time, although it is older than a GC frontier.
+    ///
+    /// The others get a later time, which takes less space. That decides nothing for a user: only
+    /// one node writes a message, and the system's entries are meant to win over their removal.
+    #[must_use]
+    pub fn keeps_time_of(self, id: &EntityId) -> bool {
+        let is_edited_by_users = if id.collection() == Collection::Topics {
+            matches!(read_topic_key(id.key()), Some((_, TopicEntity::Settings)))
+        } else {
+            id.collection().is_of_users()
+        };
+        is_edited_by_users && matches!(self, Self::Rejoin { .. })
+    }
 }

@@ -113,9 +113,8 @@ impl WriteBatch<'_> {
                         rewrite.time,
                     )?;
                 }
-                RewriteKind::Rejoin { now } => {
-                    let min_time = comparison.min_time(&id, rewrite.time, now);
-                    comparison.merge_entity(&id, &mut entity, &mut allocator, min_time)?;
+                RewriteKind::Rejoin { now } | RewriteKind::RaisingRejoin { now } => {
+                    comparison.merge_entity(&id, &mut entity, &mut allocator, rewrite, now)?;
                 }
             }
             if entity != stored.entity {
@@ -141,12 +140,7 @@ pub(super) struct Comparison<'a> {
 
 impl Comparison<'_> {
     /// Returns a time after all cells of the entity that the two nodes may have collected.
-    pub(super) fn min_time(
-        &self,
-        id: &EntityId,
-        after_frontiers: Timestamp,
-        now: Timestamp,
-    ) -> Timestamp {
+    fn min_time(&self, id: &EntityId, after_frontiers: Timestamp, now: Timestamp) -> Timestamp {
         let has_collected = !self.rejoin.frontier.is_empty() || !self.ours.frontier.is_empty();
         if has_collected && !id.collection().raises_frontier_time() {
             now
@@ -160,7 +154,8 @@ impl Comparison<'_> {
         id: &EntityId,
         entity: &mut Entity,
         allocator: &mut DotAllocator,
-        min_time: Timestamp,
+        rewrite: CellRewrite,
+        now: Timestamp,
     ) -> Result<(), StoreError> {
         let rejoin = self.rejoin;
         let ours = self.ours;
@@ -171,7 +166,8 @@ impl Comparison<'_> {
         let once_had = Side {
             has_seen: &|_, cell| rejoin.vector.covers(cell.dot),
             collected,
-            min_time,
+            min_time: self.min_time(id, rewrite.time, now),
+            keeps_times: rewrite.kind.keeps_time_of(id),
         };
         let is_revived = is_collected
             && id.collection().is_of_users()
@@ -188,7 +184,7 @@ impl Comparison<'_> {
             let our_side = Side {
                 has_seen: &|_, cell| ours.vector.covers(cell.dot),
                 collected: &ours.frontier.vector,
-                min_time,
+                ..once_had
             };
             our_side.prepare_unseen_edits(entity, allocator)?;
         }

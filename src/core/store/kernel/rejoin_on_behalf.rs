@@ -40,8 +40,10 @@ impl WriteBatch<'_> {
                 continue;
             }
             changed = true;
-            let (RewriteKind::Rejoin { now }, Deletions::Passing | Deletions::Remembered) =
-                (rewrite.kind, id.collection().rules().deletions)
+            let (
+                RewriteKind::Rejoin { now } | RewriteKind::RaisingRejoin { now },
+                Deletions::Passing | Deletions::Remembered,
+            ) = (rewrite.kind, id.collection().rules().deletions)
             else {
                 continue;
             };
@@ -57,8 +59,7 @@ impl WriteBatch<'_> {
                 theirs: CellName::all(&at_hub).into_iter().collect(),
                 ours: &before,
             };
-            let min_time = comparison.min_time(id, rewrite.time, now);
-            comparison.merge_entity(id, &mut entity, &mut allocator, min_time)?;
+            comparison.merge_entity(id, &mut entity, &mut allocator, rewrite, now)?;
             if entity != stored.entity {
                 let old = PreviousRows::new(id, &stored, self);
                 state.advance(rewrite.replica, allocator.last.seq);

@@ -187,6 +187,7 @@ impl Reset<'_> {
             has_seen: &|field, cell| theirs.has(field, cell),
             collected: &self.rejoin.frontier.vector,
             min_time: self.rewrite.time,
+            keeps_times: self.rewrite.kind.keeps_time_of(id),
         };
         side.prepare_unseen_edits(&mut entity, &mut self.allocator)?;
         Ok(entity)

@@ -307,6 +307,7 @@ impl ScopedReset<'_> {
             has_seen: &hub_has,
             collected: &collected.with([(LeafScope::MARK, Seq::ZERO)]),
             min_time: self.rewrite.time,
+            keeps_times: self.rewrite.kind.keeps_time_of(id),
         };
         side.prepare_unseen_edits(&mut entity, allocator)?;
         Ok(entity)

@@ -6,19 +6,21 @@
 //!
 //! | that node has | another node may have | so the rejoin |
 //! |---|---|---|
-//! | collected a tombstone | the tombstone | raises the time of an older edit above it |
+//! | collected a tombstone | the tombstone | deletes it for an older edit, as for that of a device |
 //! | collected a removed map | its fields | clears them, and writes its own copy again |
 //! | a tombstone that hides the edit | collected it | writes the tombstone again |
 //! | a removed map, which the edit revives | collected it | writes the map again |
 //!
-//! All other cells keep their dots and times. So they merge as they would without a rejoin
-//! (invariant 32).
+//! The edits of users keep their times. So they merge as they would without a rejoin (invariant
+//! 32), also with those of a member that returns later.
 
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldKey, LwwMapView, Timestamp, Value, VersionVector,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMapView, Rank, Timestamp, Value,
+    VersionVector,
 };
+use grapevine_model::offline_edit::{ForgottenTombstones, register_clearing};
 
 use super::rewrite::{DotAllocator, TimePolicy, rewrite};
 use crate::StoreError;
@@ -32,6 +34,8 @@ pub(super) struct Side<'a> {
     pub(super) collected: &'a VersionVector,
     /// A time after all cells that it has collected.
     pub(super) min_time: Timestamp,
+    /// False if older edits are raised to `min_time`.
+    pub(super) keeps_times: bool,
 }
 
 impl Side<'_> {
@@ -41,17 +45,29 @@ impl Side<'_> {
         entity: &mut Entity,
         allocator: &mut DotAllocator,
     ) -> Result<(), StoreError> {
-        if !entity.is_visible() || entity.cells().all(|(key, cell)| (self.has_seen)(key, cell)) {
+        if entity.cells().all(|(key, cell)| (self.has_seen)(key, cell)) {
+            return Ok(());
+        }
+        if self.keeps_times {
+            self.clear_for_late_register(entity, allocator)?;
+        }
+        if !entity.is_visible() {
             return Ok(());
         }
         let mut seen = entity.clone();
         seen.retain(self.has_seen);
-        self.raise_old_edits(entity, allocator)?;
+        if !self.keeps_times {
+            self.raise_old_edits(entity, allocator)?;
+        }
         if !is_lww_map(entity) {
             return Ok(());
         }
         if seen.is_visible() {
-            return self.rewrite_tombstones(entity, allocator);
+            self.rewrite_tombstones(entity, allocator)?;
+            if self.keeps_times {
+                self.replace_collected_tombstones(entity, allocator)?;
+            }
+            return Ok(());
         }
         self.rewrite_removed_map(entity, allocator)?;
         if !self.collected.is_empty() {
@@ -86,6 +102,65 @@ impl Side<'_> {
         let clearing = LwwMapView::new(entity).clearing(self.collected, allocator.next_dot()?);
         entity.merge_cell(clearing);
         Ok(true)
+    }
+
+    /// Writes a late put or delete again, together with a clearing. In two writes, a node could
+    /// drop the edit for its tombstone before the clearing arrives.
+    ///
+    /// A delete needs that too. Otherwise it would vanish on the nodes that have the tombstone, and
+    /// a still earlier put would win only there.
+    fn clear_for_late_register(
+        &self,
+        entity: &mut Entity,
+        allocator: &mut DotAllocator,
+    ) -> Result<(), StoreError> {
+        let is_register = |key: &FieldKey, _: &Cell| matches!(key, FieldKey::Register(_));
+        let is_late = entity.cells().any(|(key, cell)| {
+            is_register(key, cell)
+                && cell.rank.time() < self.min_time
+                && !(self.has_seen)(key, cell)
+        });
+        if !is_late || self.collected.is_empty() {
+            return Ok(());
+        }
+        // The deletion of a number also writes a baseline, which can outlive the tombstone. Under a
+        // new dot, it is out of the clearing's way.
+        rewrite(entity, allocator, TimePolicy::SAME, &|key, cell| {
+            key.attribute().is_some() && self.collected.covers(cell.dot)
+        })?;
+        rewrite(entity, allocator, TimePolicy::SAME, &is_register)?;
+        if let Some(clearing) = register_clearing(entity, self.collected, allocator.last) {
+            entity.merge_cell(clearing);
+        }
+        Ok(())
+    }
+
+    /// Replaces the collected tombstones that could hide a late value of a contact.
+    fn replace_collected_tombstones(
+        &self,
+        entity: &mut Entity,
+        allocator: &mut DotAllocator,
+    ) -> Result<(), StoreError> {
+        // Beside a value that this side has, a collected tombstone has lost already.
+        let late = entity.fields().filter(|(key, field)| {
+            let values = || field.cells().filter(|cell| cell.bytes().is_some());
+            field.winner().rank.time() < self.min_time
+                && values().next().is_some()
+                && values().all(|cell| !(self.has_seen)(key, cell))
+        });
+        let late: Vec<FieldKey> = late.map(|(key, _)| key.clone()).collect();
+        if late.is_empty() || self.collected.is_empty() {
+            return Ok(());
+        }
+        let dot = allocator.next_dot()?;
+        let before = entity.clone();
+        let forgotten = ForgottenTombstones::new(&before, self.collected);
+        for key in late {
+            let seen = forgotten.context(&key);
+            let marker = FieldCell::new(key, Rank::default(), dot, seen, Value::Tombstone);
+            entity.merge_cell(marker);
+        }
+        Ok(())
     }
 
     /// Raises the unseen edits that win their field, but could lose to a collected cell.
@@ -178,9 +253,7 @@ fn values_outside(entity: &Entity, removed: &CausalContext) -> Vec<Dot> {
     dots.filter(|dot| !removed.covers(*dot)).collect()
 }
 
-/// Returns true if deletions can hide values of the entity. An observed-remove map hides none. A
-/// clearing would harm it: it could remove the winner of its register, and leave the loser on
-/// another node.
+/// Returns true if deletions can hide values of the entity. An observed-remove map hides none.
 fn is_lww_map(entity: &Entity) -> bool {
     entity.cells().any(|(key, _)| key.attribute().is_some())
         && !entity

@@ -19,10 +19,10 @@ const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
 /// The format of the whole data directory. Raise it whenever the format of the data in any file
 /// changes, so that older versions refuse the directory.
-pub(crate) const DIRECTORY_FORMAT: u8 = 20;
+pub(crate) const DIRECTORY_FORMAT: u8 = 21;
 
-/// The format of 0.5.0. The later ones only add: compressed rows in 18, resets by pages in 19, and
-/// masks that erase in 20.
+/// The format of 0.5.0. The later ones only add: compressed rows in 18, resets by pages in 19,
+/// masks that erase in 20, and rejoins that keep the times of edits in 21.
 const OLDEST_FORMAT: u8 = 17;
 
 // The fields of the header of the file.
