@@ -384,8 +384,14 @@ impl Entity {
     /// Returns false if this map or counter has nothing to clean up, at any time.
     #[must_use]
     pub fn may_need_clean_up(&self) -> bool {
+        self.fields.totals().temporary > 0 || self.is_emptied_map()
+    }
+
+    /// Returns true for a map of which only creations are left, because its fields were removed.
+    #[must_use]
+    pub fn is_emptied_map(&self) -> bool {
         let totals = self.fields.totals();
-        totals.temporary > 0 || (totals.creations > 0 && totals.creations == totals.contents)
+        totals.creations > 0 && totals.creations == totals.contents
     }
 
     /// Returns false if no removal hides an edit of this map. It visits no cell.

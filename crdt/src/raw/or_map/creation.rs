@@ -55,9 +55,17 @@ impl<'a> OrMapView<'a> {
     }
 
     /// Returns the creations of a map without data. They can go once all members have its cells.
+    ///
+    /// The removal of the last field does not delete the map, so a late edit of another field must
+    /// find it created. That removal has no time. But its tombstone stays for as long as deletions
+    /// are remembered, so the creations wait for it.
     pub(super) fn unused_creations(&self) -> Vec<Entry<'a>> {
-        if self.generations().next().is_none() {
-            return self.all_entries().copied().collect();
+        let has_no_fields = || {
+            let mut keys = self.entity.fields().map(|(key, _)| key);
+            keys.all(|key| key.map_field().is_none())
+        };
+        if self.generations().next().is_none() && has_no_fields() {
+            return self.creations.clone();
         }
         Vec::new()
     }

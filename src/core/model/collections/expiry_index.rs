@@ -18,13 +18,14 @@ pub(super) const TRANSIENT_TAG: u8 = 16;
 /// The first byte of the rows of entities with stale duplicates of offline edits.
 pub(super) const DUPLICATES_TAG: u8 = 21;
 
-/// The time in the row of an absent map that has conflicts. A count of the keys finds it there.
+/// The time in the row of an absent map that has conflicts or creations. A count of the keys finds
+/// it there.
 const NEVER_DUE_MS: u64 = u64::MAX - 1;
 
 /// Returns the rules of the index for the collection with this number.
 pub(crate) const fn rules<const COLLECTION: u8>() -> IndexRules {
     IndexRules {
-        version: || vec![5],
+        version: || vec![6],
         rows: |key, entity| {
             let mut rows = BTreeSet::new();
             if entity.may_need_clean_up() {
@@ -33,7 +34,9 @@ pub(crate) const fn rules<const COLLECTION: u8>() -> IndexRules {
                     times.map(|(due_ms, bytes)| encode(TAG, due_ms, bytes, COLLECTION, key)),
                 );
             }
-            if entity.may_hide_edits() && LazyOrMap::new(entity, 0).deadline().is_none() {
+            let has_hidden_edits =
+                || entity.may_hide_edits() && LazyOrMap::new(entity, 0).deadline().is_none();
+            if entity.is_emptied_map() || has_hidden_edits() {
                 rows.insert(encode(DELAYED_TAG, NEVER_DUE_MS, 0, COLLECTION, key));
             }
             rows

@@ -37,7 +37,7 @@ impl Usage {
         let total = overhead_bytes(id) + row_bytes;
         let garbage = GarbageKind::new(id, entity);
         let remembered_bytes = signed(garbage.map_or(0, GarbageKind::bytes));
-        if garbage.is_some() && !entity.is_visible() {
+        if garbage.is_some() && (!entity.is_visible() || entity.is_emptied_map()) {
             return Self {
                 remembered_bytes: remembered_bytes.max(signed(total)),
                 ..Self::default()
