@@ -57,7 +57,7 @@ pub use observation::Observation;
 pub use offline_write::{FieldOutcome, OfflineWrite};
 pub use or_map::{
     Deadline, EarlierEdits, Entry, Eraser, GenerationId, LazyOrMap, LiveField, OrMapView,
-    OrMapWrite, Part, Path, SharedLifetimes,
+    OrMapWrite, Part, Path, RestoredValue, SharedLifetimes,
 };
 pub use pn_counter::{
     Acceptance, CounterError, Direction, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES,

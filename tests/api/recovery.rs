@@ -5,7 +5,9 @@ use std::time::Duration;
 use grapevine_crdt::raw::{Entity, Fence};
 use grapevine_model::{Collection, EntityId, Mutation, kv};
 use grapevine_store::WriteMode;
+use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use crate::support::{
     nodes::TestNode,
@@ -259,6 +261,46 @@ async fn changed_data_stays_unless_it_is_to_be_overwritten() {
     assert_eq!(visible(&server).await, before);
     assert_eq!(get(&server, "/v1/kv/later").await, "stays");
     recover_nothing(&server, &file, "overwrite=true").await;
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_edit_that_missed_the_deletion_shows_whether_it_arrives_before_the_recovery_or_after() {
+    let server = TestNode::start_api().await;
+    let mut edits = Vec::new();
+    for key in ["early", "late"] {
+        let path = format!("/v1/maps/{key}");
+        call(&server, "PUT", &path, json!({"status": "open", "items": 1})).await;
+        let count = json!({"collection": "maps", "key": key, "op": "increment", "field": "items"});
+        call(&server, "POST", "/v1/batch", json!({"writes": [count]})).await;
+        let read = send(server.request("GET", &path)).await;
+        let version = read.headers()["Grapevine-Version"]
+            .to_str()
+            .expect("a text");
+        edits.push(json!({
+            "id": Uuid::now_v7(), "at": SystemClock.unix_ms(), "collection": "maps", "key": key,
+            "op": "patch", "patch": {"status": "handed over"}, "creates": [], "version": version,
+        }));
+    }
+    let backup = backup(&server).await;
+    let merge = |edit: &Value| json!({"now": SystemClock.unix_ms(), "edits": [edit]});
+    let updated_at =
+        async || get(&server, "/v1/maps?prefix=late").await["items"][0]["updated_at"].to_string();
+    let before = updated_at().await;
+    delete(&server, "/v1/maps/early").await;
+    delete(&server, "/v1/maps/late").await;
+    call(&server, "POST", "/v1/merge", merge(&edits[0])).await;
+    assert_eq!(
+        counts(&recover(&server, &backup, "").await),
+        [2, 0, 0, 0, 0]
+    );
+    assert!(updated_at().await > before);
+    call(&server, "POST", "/v1/merge", merge(&edits[1])).await;
+    for key in ["early", "late"] {
+        let order = get(&server, &format!("/v1/maps/{key}")).await;
+        assert_eq!(order, json!({"status": "handed over", "items": 2}), "{key}");
+    }
+    recover_nothing(&server, &backup, "").await;
     server.shutdown().await;
 }
 

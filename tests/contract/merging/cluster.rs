@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::raw::{Timestamp, VersionVector};
+use grapevine_crdt::raw::{Entity, Timestamp, VersionVector};
 use grapevine_model::{EditOutcome, EntityVersion, Frontier, RejoinCause, map::MapConflicts};
 use grapevine_service::{Command, EditSource, OfflineCommand, Reply, Write};
 use grapevine_test_support::edits;
@@ -65,6 +65,9 @@ pub(super) enum Step {
     EditOffline(usize, bool, Vec<Request>),
     /// The offline client sends its edits.
     Merge(usize),
+    BackUp(usize),
+    /// Recovers from the last backup, with `overwrite` or without.
+    Recover(usize, bool),
 }
 
 struct OfflineClient {
@@ -74,7 +77,7 @@ struct OfflineClient {
     hidden: Vec<HiddenValue>,
     edits: Vec<(u64, Operation)>,
     missed_clean_up: bool,
-    /// True if the key was absent at such a clean-up.
+    /// True if the key may have expired before such a clean-up.
     missed_absence: bool,
 }
 
@@ -83,6 +86,8 @@ pub(super) struct Cluster {
     pub(super) now_ms: u64,
     history: History,
     client: Option<OfflineClient>,
+    /// The key in the last backup, and the events that it has.
+    backup: (Entity, EventSet),
     steps: Vec<Step>,
     /// True if a node has collected garbage without an evicted one since the last [`Step::Sync`].
     has_forgotten: bool,
@@ -103,6 +108,7 @@ impl Cluster {
             now_ms: 1_000_000,
             history: History::new(data_type),
             client: None,
+            backup: Default::default(),
             steps: Vec::new(),
             has_forgotten: false,
             rewrites: VersionVector::default(),
@@ -162,8 +168,8 @@ impl Cluster {
                     && let Some(client) = &mut self.client
                 {
                     client.missed_clean_up = true;
-                    client.missed_absence |=
-                        !self.history.exists(&self.nodes[node].known, self.now_ms);
+                    client.missed_absence |= self.history.has_lifetimes()
+                        && !self.history.exists(&self.nodes[node].known, self.now_ms);
                 }
             }
             // Deletions are remembered for as long as offline edits are accepted. The first node
@@ -184,7 +190,22 @@ impl Cluster {
                 self.edit_offline(node, has_version, requests);
             }
             Step::Merge(node) => self.merge(node),
+            Step::BackUp(node) | Step::Recover(node, _) if self.is_behind(node) => {}
+            Step::BackUp(node) => {
+                self.backup = (self.nodes[node].entity(""), self.nodes[node].known.clone());
+            }
+            Step::Recover(node, overwrite) => self.recover(node, overwrite),
         }
+    }
+
+    fn recover(&mut self, index: usize, overwrite: bool) {
+        let now_ms = self.now_ms + CLOCK_OFFSETS_MS[index];
+        let node = &mut self.nodes[index];
+        node.recover(&self.backup.0, overwrite, now_ms);
+        let first = self.history.events.len();
+        let event = online_event(node, Operation::Recover, now_ms);
+        self.history.recover(&event, &self.backup.1, overwrite);
+        node.known.extend(first..self.history.events.len());
     }
 
     fn has_evicted(&self) -> bool {
@@ -347,21 +368,9 @@ impl Cluster {
             self.steps
         );
         if !adds_to_text && !is_retry {
-            let timestamp = node.batch.state().clock().as_u64();
-            let observed = node.known.clone();
+            let event = online_event(node, operation, now_ms);
             node.known.insert(self.history.events.len());
-            self.history.push(&Event {
-                operation,
-                replica: node.replica,
-                timestamp,
-                arrival: timestamp,
-                arrival_ms: now_ms,
-                now_ms,
-                observed,
-                read: EventSet::new(),
-                hidden: Vec::new(),
-                offline: None,
-            });
+            self.history.push(&event);
         }
     }
 
@@ -534,6 +543,23 @@ impl Cluster {
     }
 }
 
+/// Returns the event of the `operation` that `node` has just run.
+fn online_event(node: &Node, operation: Operation, now_ms: u64) -> Event {
+    let timestamp = node.batch.state().clock().as_u64();
+    Event {
+        operation,
+        replica: node.replica,
+        timestamp,
+        arrival: timestamp,
+        arrival_ms: now_ms,
+        now_ms,
+        observed: node.known.clone(),
+        read: EventSet::new(),
+        hidden: Vec::new(),
+        offline: None,
+    }
+}
+
 fn offline_json(data_type: DataType, operation: &Operation) -> Value {
     match (data_type, operation.clone()) {
         (DataType::Set, Operation::Set(name, _)) => {
@@ -551,7 +577,13 @@ fn offline_json(data_type: DataType, operation: &Operation) -> Value {
         (_, Operation::Patch(patch) | Operation::PatchCreatingAll(patch)) => {
             json!({"op": "patch", "patch": patch})
         }
-        (_, Operation::Expire(_) | Operation::AddOnce(_) | Operation::AddToExisting(..)) => {
+        (
+            _,
+            Operation::Expire(_)
+            | Operation::AddOnce(_)
+            | Operation::AddToExisting(..)
+            | Operation::Recover,
+        ) => {
             panic!("this is no offline edit")
         }
     }

@@ -223,8 +223,14 @@ pub(super) fn check_random_history(data_type: DataType, steps: &[Step]) {
         cluster.run(&[run(0, Delete)]);
     }
     if matches!(data_type, DataType::Set | DataType::Map) {
-        // The deadlines of a set, and the creation of a map, are removed one step after the data.
-        cluster.run(&[Step::Sync, Step::CleanUp(1)]);
+        // The deadlines of a set are removed one step after the data, and the creation of a map
+        // after the tombstones of the data.
+        cluster.run(&[
+            Step::Sync,
+            Step::CleanUp(1),
+            Step::Sync,
+            Step::CollectGarbage(0),
+        ]);
     }
     check_collected(&mut cluster);
 }
@@ -378,6 +384,56 @@ fn an_offline_edit_joins_a_map_that_was_renewed_meanwhile() {
     cluster.run(&[Step::EditOffline(1, true, vec![Set(Q); 25]), Step::Merge(0)]);
     let visible = cluster.nodes[0].visible(cluster.now_ms);
     assert_eq!(visible.map(|map| map.values.len()), Some(2));
+}
+
+#[test]
+fn a_recovered_value_beats_its_deletion_and_loses_to_later_puts() {
+    // The first node recovers. It may have collected the tombstone, and the third still has it.
+    for collection in [Step::Wait, Step::CollectGarbage(0)] {
+        let mut cluster = Cluster::new(DataType::KeyValue, 3);
+        cluster.run(&[run(0, Put("", NEVER)), Step::Sync]);
+        let backup = cluster.nodes[0].entity("");
+        let old = cluster.nodes[0].visible(0);
+        cluster.run(&[run(0, Delete), Step::Sync, Step::Wait, collection]);
+        cluster.run(&[run(1, Put("", NEVER)), Step::Wait]);
+        let [first, second, third] = &mut cluster.nodes[..] else {
+            panic!("there are three nodes");
+        };
+        first.recover(&backup, false, cluster.now_ms);
+        third.pull(first);
+        assert_eq!([first.visible(0), third.visible(0)], [old.clone(), old]);
+        let later = second.visible(0);
+        first.pull(second);
+        second.pull(first);
+        assert_eq!(
+            [first.visible(0), second.visible(0)],
+            [later.clone(), later]
+        );
+    }
+}
+
+/// The deletion of a number writes a baseline under the same dot, which a clearing must not remove.
+#[test]
+fn a_late_put_wins_over_a_forgotten_deletion_of_a_number_on_all_nodes() {
+    let mut cluster = Cluster::new(DataType::KeyValue, 3);
+    cluster.run(&[run(0, Add("")), Step::Sync, Step::Evict(1)]);
+    cluster.run(&[
+        run(1, Put("", NEVER)),
+        Step::Wait,
+        run(0, Delete),
+        Step::Pull(2, 0),
+    ]);
+    let [first, ship, third] = &mut cluster.nodes[..] else {
+        panic!("there are three nodes");
+    };
+    let put = ship.visible(0);
+    first.collect_garbage(first.vector().clone());
+    ship.rejoin(first, RejoinCause::Evicted);
+    for node in [first, third] {
+        node.pull(ship);
+        assert_eq!(node.visible(0), put);
+        assert_eq!(node.batch.state().root(), ship.batch.state().root());
+    }
 }
 
 #[test]

@@ -18,8 +18,8 @@ use grapevine_model::{
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
     Command, CommitContext, CounterCommand, EncodedWrite, ExcessBytes, Features, KvCommand,
-    Lifetime, MapCommand, RecordPlan, Reply, RequestContext, ReturnPreference, ServiceError,
-    SetCleanUp, SetCommand, Tags, Write, cbor, read_set,
+    Lifetime, MapCommand, RecordPlan, RecoverCommand, Reply, RequestContext, ReturnPreference,
+    ServiceError, SetCleanUp, SetCommand, Tags, Write, cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -164,6 +164,13 @@ impl Node {
             Err(ServiceError::Conflict { .. }) => false,
             Err(error) => panic!("{operation:?} failed: {error}"),
         }
+    }
+
+    pub(super) fn recover(&mut self, backup: &Entity, overwrite: bool, now_ms: u64) {
+        let backup = backup.clone();
+        let command = Command::Recover(Box::new(RecoverCommand { backup, overwrite }));
+        self.run(Write::new(self.id(""), command), now_ms)
+            .expect("the recovery succeeds");
     }
 
     /// Pulls everything that this node lacks from `peer`.

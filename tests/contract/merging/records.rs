@@ -163,7 +163,55 @@ fn a_field_that_is_removed_and_typed_again_does_not_expire_with_another_generati
     check_random_history(DataType::Map, &steps);
 }
 
+#[test]
+fn the_removal_of_the_last_field_hides_no_late_edit() {
+    let steps = [
+        run(0, PutRecord(RECORDS[2])),
+        Step::EditOffline(0, true, vec![Patch(PATCHES[5])]),
+        run(0, Patch(PATCHES[11])),
+        Step::Sync,
+        Step::CleanUp(0),
+        Step::Merge(0),
+    ];
+    check_random_history(DataType::Map, &steps);
+}
+
+#[test]
+fn an_edit_after_the_backup_wins_whether_it_arrives_before_the_recovery_or_after() {
+    for (mistake, overwrite) in [(Delete, false), (PutRecord(RECORDS[0]), true)] {
+        for edit in [0, 1, 3, 5, 10].map(|index| Patch(PATCHES[index])) {
+            for arrival in [Step::Pull(0, 1), Step::Wait] {
+                let steps = [
+                    run(0, PutRecord(RECORDS[0])),
+                    Step::Sync,
+                    run(1, edit),
+                    run(0, Patch(PATCHES[12])),
+                    Step::BackUp(0),
+                    run(0, mistake),
+                    arrival,
+                    Step::Recover(0, overwrite),
+                ];
+                check_random_history(DataType::Map, &steps);
+            }
+        }
+    }
+}
+
+fn recovery_step() -> impl Strategy<Value = Step> {
+    let requests = [&edits()[..], &RECORDS.map(PutRecord)].concat();
+    prop_oneof![
+        8 => step_with(requests, Just(Vec::new())),
+        1 => (0..3_usize).prop_map(Step::BackUp),
+        2 => (0..3_usize, any::<bool>()).prop_map(|(node, all)| Step::Recover(node, all)),
+    ]
+}
+
 proptest! {
+    #[test]
+    fn random_histories_with_recoveries_match_the_model(steps in vec(recovery_step(), 0..60)) {
+        check_random_history(DataType::Map, &steps);
+    }
+
     #[test]
     fn random_histories_match_the_model(steps in vec(random_step(&[]), 0..60)) {
         check_random_history(DataType::Map, &steps);

@@ -8,6 +8,7 @@
 //! Optimality" (POPL 2014).
 
 mod records;
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +58,8 @@ pub(super) enum Operation {
     PatchCreatingAll(Value),
     /// An increment with `If-Match: *`.
     AddToExisting(Name, i64),
+    /// A part of a recovery: see [`History::recover`].
+    Recover,
 }
 
 impl Operation {
@@ -71,6 +74,7 @@ impl Operation {
             | Self::PutRecord(_)
             | Self::Remove(_)
             | Self::Delete
+            | Self::Recover
             | Self::Expire(_) => false,
         }
     }
@@ -208,6 +212,7 @@ impl History {
             Operation::Patch(patch) | Operation::PatchCreatingAll(patch) => {
                 self.patch(id, patch, joined);
             }
+            Operation::Recover => panic!("a recovery needs its backup"),
             Operation::Expire(deadline) => {
                 self.renewals.extend(
                     generations
@@ -311,6 +316,13 @@ impl History {
             .map(|(.., deadline)| *deadline)
             .max()
             .unwrap_or(initial)
+    }
+
+    /// Returns true if an event has set a deadline.
+    pub(super) fn has_lifetimes(&self) -> bool {
+        self.events.iter().any(|event| {
+            matches!(event.operation, Operation::Put(_, deadline) | Operation::Expire(deadline) if deadline != NEVER)
+        })
     }
 
     fn order(&self, event: usize) -> (u64, u8) {

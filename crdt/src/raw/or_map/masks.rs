@@ -40,7 +40,7 @@ impl<'a> OrMapView<'a> {
     }
 
     /// Returns the values that a mask at `path` can name: those at the path and above it.
-    fn values_above(&self, path: &Path<'_>) -> Vec<Entry<'a>> {
+    pub(super) fn values_above(&self, path: &Path<'_>) -> Vec<Entry<'a>> {
         let mut above = Path::from(path.field);
         let mut values = self.entries_at(&above).to_vec();
         for name in path::names(&path.members) {

@@ -386,6 +386,13 @@ impl<'a> OrMapView<'a> {
         live.map(|(_, time)| time).max()
     }
 
+    /// Returns the time of the latest live creation of the map.
+    #[must_use]
+    pub fn created(&self, now_ms: u64) -> Option<Timestamp> {
+        let latest = self.creations.iter().find(|entry| entry.is_live(now_ms))?;
+        Some(latest.cell.rank.time())
+    }
+
     /// Returns true if there is anything to cancel, even if it has expired.
     #[must_use]
     pub fn has_data(&self) -> bool {

@@ -154,7 +154,7 @@ impl<'a> OrMapWrite<'a> {
     ///
     /// A causal context that covers a cell also covers the earlier cells of its replica. So the new
     /// cell takes the first of `keys` in which no cell of this replica stays.
-    fn store(
+    pub(super) fn store(
         &mut self,
         mut keys: impl Iterator<Item = FieldKey>,
         content: Content,

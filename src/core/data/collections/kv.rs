@@ -239,9 +239,12 @@ impl CollectionType for KeyValues {
     ) -> Result<(), ServiceError> {
         let value =
             KeyValue::read(&command.backup, writer.context.now_ms).ok_or_else(no_backup_value)?;
-        let value = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
+        let encoded = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
         writer.write(id, |edit| {
-            Ok((kv::put(edit.entity, value, edit.dot, edit.time), ()))
+            let old = (encoded, value.updated);
+            let partition = (edit.vector, edit.frontier);
+            let cells = kv::recover(edit.entity, old, partition, edit.dot, edit.time);
+            Ok((cells, ()))
         })
     }
 

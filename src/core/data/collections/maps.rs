@@ -26,7 +26,6 @@ use crate::{
     metadata::{key_metadata, load_key_metadata},
     offline::parse::{INCREMENT, not_mergeable},
     raw_change,
-    recovery::no_backup_value,
     write::{
         grammar::{amount, read_object, required, take_by, take_lifetime, take_patch, unknown},
         writer::map_edit,
@@ -113,14 +112,9 @@ impl CollectionType for Maps {
         writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError> {
         let now_ms = writer.context.now_ms;
-        let map = Map::read(&command.backup, now_ms).ok_or_else(no_backup_value)?;
         writer.write(id, |edit| {
             let write = map_edit(edit, now_ms);
-            if command.overwrite || !write.exists() {
-                return Ok((write.put(&map.fields().collect(), map.expires_ms), ()));
-            }
-            let missing = map.fields().filter(|(name, _)| write.get(name).is_none());
-            Ok((write.patch(&missing.collect()), ()))
+            Ok((write.recover(&command.backup, command.overwrite), ()))
         })
     }
 

@@ -7,10 +7,13 @@ mod offline;
 
 use std::borrow::Cow;
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMapView, Timestamp};
+use grapevine_crdt::raw::{
+    Dot, Entity, FieldCell, FieldKey, OrMapView, Rank, Timestamp, VersionVector,
+};
 use serde::{Deserialize, Serialize};
 
 use super::number::{added, read_number};
+use crate::{Frontier, offline_edit::register_clearing};
 
 pub use super::number::AddError;
 pub use offline::{kv_json, offline_operation};
@@ -136,6 +139,34 @@ fn decode(encoded: &[u8]) -> Option<(&str, &[u8])> {
 #[must_use]
 pub fn put(entity: &Entity, value: EncodedValue, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
     set_register(entity, Some(value), dot, time)
+}
+
+/// Like [`put`], for a value that was first written at `old_time`, and returns from a backup. It
+/// beats what the key has now, and loses to all later puts, even if they have not arrived yet.
+#[must_use]
+pub fn recover(
+    entity: &Entity,
+    (value, old_time): (EncodedValue, Timestamp),
+    (vector, frontier): (&VersionVector, &Frontier),
+    dot: Dot,
+    time: Timestamp,
+) -> Vec<FieldCell> {
+    let is_register = |key: &FieldKey| matches!(key, FieldKey::Register(_));
+    let stored = entity.cells().find(|(key, _)| is_register(key));
+    let above_stored = stored.map(|(_, cell)| Rank::new(cell.rank.get().saturating_add(1)));
+    let rank = above_stored.unwrap_or_default().max(Rank::at(old_time));
+    let rank = rank.min(Rank::at(time));
+    let mut cells = put(entity, value, dot, time);
+    for change in cells.iter_mut().filter(|change| is_register(&change.field)) {
+        change.cell.rank = rank;
+    }
+    // Another node may still have the tombstone that this one has collected.
+    if rank <= frontier.rank
+        && let Some(clearing) = register_clearing(entity, vector, dot)
+    {
+        cells.insert(0, clearing);
+    }
+    cells
 }
 
 /// Returns the cells of the write `dot` at `time` that deletes the key. There is a tombstone even

@@ -16,6 +16,7 @@ mod partial_json;
 mod patch;
 mod proposal;
 mod raw_json;
+mod recovery;
 mod term;
 #[cfg(test)]
 mod tests;

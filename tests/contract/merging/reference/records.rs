@@ -25,7 +25,7 @@ impl Write {
         self.kind == Kind::Leaf && self.value.is_none()
     }
 
-    fn path(&self) -> Vec<String> {
+    pub(super) fn path(&self) -> Vec<String> {
         match self.kind {
             Kind::Map => Vec::new(),
             Kind::Leaf | Kind::CreatedObject | Kind::ReplacedObject => {
@@ -354,7 +354,7 @@ impl History {
     }
 
     /// Returns the visible fields without their increments; `None` if the map is absent.
-    fn fields(&self, live: &[&Write]) -> Option<Map<String, Value>> {
+    pub(super) fn fields(&self, live: &[&Write]) -> Option<Map<String, Value>> {
         live.iter().find(|write| write.kind == Kind::Map)?;
         let mut fields = self.object(&[], live);
         for write in live.iter().filter(|write| write.is_increment()) {

@@ -127,7 +127,7 @@ fn is_same_at<'n>(old: &Value, new: &Value, mut names: impl Iterator<Item = &'n 
 #[derive(Debug)]
 pub struct MapConflicts<'a> {
     /// Sorted by path, then the latest first.
-    writes: Vec<HiddenWrite<'a>>,
+    pub(super) writes: Vec<HiddenWrite<'a>>,
     /// The fields of these writes.
     trees: BTreeMap<&'a str, Tree<'a>>,
     /// Those of the fields that have increments.

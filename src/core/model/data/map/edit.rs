@@ -28,12 +28,12 @@ pub type FieldChanges = BTreeMap<String, Option<FieldValue>>;
 /// A write to a map. Its methods return the cells.
 #[derive(Debug)]
 pub struct MapEdit<'a> {
-    entity: &'a Entity,
-    state: LazyOrMap<'a>,
+    pub(super) entity: &'a Entity,
+    pub(super) state: LazyOrMap<'a>,
     exists: bool,
-    dot: Dot,
-    time: Timestamp,
-    now_ms: u64,
+    pub(super) dot: Dot,
+    pub(super) time: Timestamp,
+    pub(super) now_ms: u64,
     protected: Option<&'a [String]>,
 }
 

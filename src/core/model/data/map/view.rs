@@ -166,11 +166,15 @@ impl<'a> Map<'a> {
 
     /// Like [`Self::updated`], without stamps. A stamp has the time at which its edit reached a
     /// node, so that a backdated edit cannot leave the name of an earlier editor.
+    ///
+    /// A creation counts too, because the values of a recovery keep their old times.
     #[must_use]
     pub fn edited(&self) -> Timestamp {
         let map = self.state.whole();
         let edited = map.updated_among(self.now_ms, |entry| !is_stamp(entry.bytes));
-        edited.unwrap_or_else(|| self.updated())
+        edited
+            .max(map.created(self.now_ms))
+            .unwrap_or_else(|| self.updated())
     }
 
     /// Returns the values that lost a conflict, as of the time at which the map was read.
