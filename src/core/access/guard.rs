@@ -16,7 +16,8 @@ use std::{
 };
 
 use grapevine_model::{
-    Bearer, Grant, GrantId, LeafScope, PartitionId, PartitionState, Role, closed_id, is_closed,
+    Bearer, Grant, GrantId, LeafScope, PartitionId, PartitionState, Role, SharedFolders, closed_id,
+    is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{Snapshot, Store, StoreError};
@@ -151,6 +152,7 @@ pub struct Guard {
     keyring: Keyring,
     refusals: Arc<Refusals>,
     issuer: Option<Arc<Issuer>>,
+    folders: Arc<SharedFolders>,
 }
 
 impl Guard {
@@ -172,6 +174,7 @@ impl Guard {
             tickets: Tickets::new(keyring.clone()),
             keyring,
             issuer: None,
+            folders: Arc::default(),
         }
     }
 
@@ -181,6 +184,19 @@ impl Guard {
         self.open_until_first_token &= issuer.is_none();
         self.issuer = issuer;
         self
+    }
+
+    /// Sets the folders that users can share.
+    #[must_use]
+    pub fn with_folders(mut self, folders: Arc<SharedFolders>) -> Self {
+        self.folders = folders;
+        self
+    }
+
+    /// Returns the folders that users can share.
+    #[must_use]
+    pub fn folders(&self) -> &SharedFolders {
+        &self.folders
     }
 
     /// Returns the counts of the requests that a limit has refused.

@@ -5,7 +5,7 @@
 //! dots. It reads the file in chunks, and plans each on a snapshot: see [`RecoverCommand`].
 //!
 //! Invariants: a recovery writes only collections of users, deletes no key, and keeps deadlines.
-//! Repeating it on a node that has its writes changes nothing.
+//! Repeating it on a node that has its writes changes nothing, unless it overwrites.
 
 use std::{fs::File, io::BufReader, sync::Arc};
 
@@ -223,6 +223,7 @@ fn plan_chunk(
     for EntityCells { id, fence, cells } in chunk {
         let mut backup = Entity::default();
         backup.merge_under(fence.as_ref(), cells);
+        let backup = reader.visible(&id, &backup).into_owned();
         let current = with_lifetimes(view, &id, reader.entity(&id)?)?;
         if backup.is_visible() {
             features.require(id.collection())?;

@@ -1,9 +1,13 @@
 //! Shows an entity as a *change*: the form in which clients that follow the data get it.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use grapevine_api::Change;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, map::Map, offline_edit::without_duplicates};
+use grapevine_model::{
+    Collection, EntityId, SharedFolders, map::Map, offline_edit::without_duplicates,
+};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -41,6 +45,8 @@ pub struct ChangeRenderer {
     pub features: Features,
     /// Signs the versions in the values.
     pub signer: VersionSigner,
+    /// Says which maps are guards.
+    pub folders: Arc<SharedFolders>,
 }
 
 impl ChangeRenderer {
@@ -55,7 +61,8 @@ impl ChangeRenderer {
         max_value_bytes: usize,
     ) -> Option<RawChange> {
         // An offline client would base its next edits on a value that it has replaced itself.
-        let entity = &*without_duplicates(id.collection(), entity);
+        let entity = without_duplicates(id.collection(), entity);
+        let entity = &*self.folders.visible(id, &entity, now_ms);
         let Some(collection) = self.features.collection_type(id.collection()) else {
             return id.collection().is_of_users().then(|| Change {
                 deleted: !entity.is_visible(),

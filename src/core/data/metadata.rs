@@ -156,8 +156,8 @@ pub(crate) fn load_key_metadata(
         Metadata::Binding { lease, token } => writer.fence = Some(dumped_fence(&lease, token)?),
         _ => return Err(invalid_metadata()),
     }
-    let now_ms = writer.context.now_ms;
-    writer.write(id, |edit| Ok((whole_key(id, edit, now_ms)?, ())))
+    let context = writer.context;
+    writer.write(id, |edit| Ok((whole_key(id, edit, context)?, ())))
 }
 
 fn request_metadata(entity: &Entity, now_ms: u64) -> Option<Metadata> {

@@ -95,7 +95,9 @@ impl RecoverCommand {
     ) -> Result<RecoveryOutcome, ServiceError> {
         let current = writer.entity(id)?;
         let current = with_lifetimes(writer.batch.rows(), id, current)?;
-        let outcome = self.plan(id, &current, features, writer.context.now_ms);
+        let now_ms = writer.context.now_ms;
+        let current = writer.context.folders.visible(id, &current, now_ms);
+        let outcome = self.plan(id, &current, features, now_ms);
         let outcome = outcome.unwrap_or(RecoveryOutcome::Unchanged);
         if !matches!(
             outcome,

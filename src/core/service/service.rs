@@ -136,12 +136,15 @@ impl Service {
             .clone()
             .unwrap_or_else(Keyring::without_secret);
         let signer = VersionSigner::new(keyring.clone());
+        let folders = Arc::new(options.shared_folders);
         let renderer = ChangeRenderer {
+            folders: folders.clone(),
             features: features.clone(),
             signer: signer.clone(),
         };
-        let guard =
-            Guard::new(store.clone(), keyring.clone(), options.is_open).with_issuer(options.issuer);
+        let guard = Guard::new(store.clone(), keyring.clone(), options.is_open)
+            .with_issuer(options.issuer)
+            .with_folders(folders.clone());
         let local = LocalNode::new(
             store.clone(),
             control.clone(),
@@ -167,7 +170,6 @@ impl Service {
         let sessions = Sessions::new(local.clone(), options.token_wait, options.max_clock_skew_ms);
         let sessions = Arc::new(sessions);
         let feed = Arc::new(Feed::new(options.max_listeners, options.heartbeat));
-        let folders = Arc::new(options.shared_folders);
         let quotas = Arc::new(Quotas::new(
             local.clone(),
             options.quota,
@@ -186,6 +188,7 @@ impl Service {
             store.clone(),
             schemas.clone(),
             signer.clone(),
+            folders.clone(),
         ));
         let preparation = Arc::new(Preparation::new(
             local.clone(),

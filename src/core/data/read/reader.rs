@@ -3,6 +3,8 @@
 //! The reads of a [`Reader`] check the rights of the client, and write their entries to the audit
 //! log. Code that uses its `view` or [`Reader::page`] must do both itself.
 
+use std::borrow::Cow;
+
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, Role};
 use grapevine_store::{Listed, break_if};
@@ -56,7 +58,14 @@ impl Reader {
     #[inline]
     pub fn unaudited_entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
         self.caller.rights().check(id)?;
-        Ok(self.view.entity(id)?.unwrap_or_default())
+        let stored = self.view.entity(id)?.unwrap_or_default();
+        Ok(self.visible(id, &stored).into_owned())
+    }
+
+    /// Returns an entity of the `view` as clients see it.
+    #[must_use]
+    pub fn visible<'a>(&self, id: &EntityId, stored: &'a Entity) -> Cow<'a, Entity> {
+        self.caller.guard.folders().visible(id, stored, self.now_ms)
     }
 
     /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other
@@ -112,7 +121,9 @@ impl Reader {
             page.fill(&ranges, request.after.as_deref(), |page, range, listing| {
                 Ok(reader.view.list(&listing.only(listed), &mut |id, entity| {
                     break_if(range.is_exact && !range.allows(&id))?;
-                    let flow = page.take(id.key(), || show(reader, &id, &entity));
+                    let flow = page.take(id.key(), || {
+                        show(reader, &id, &reader.visible(&id, &entity))
+                    });
                     page.count(&entity);
                     flow
                 })?)

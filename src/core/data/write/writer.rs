@@ -8,12 +8,12 @@ use std::{
 
 use grapevine_access::CommandTimer;
 use grapevine_api::SchemaError;
-use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
+use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
     Collection, EntityId, FeatureName, Grant, Mutation, Role, Scope, SharedFolders, file,
     json_size::{MAX_ESCAPED_BYTES, adds_too_many_escapes},
     kv,
-    map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
+    map::{GuardChange, MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
     offline_edit::{MAX_EDIT_MARKER_BYTES, cancel_duplicates, has_stale_duplicates},
     set::SetKey,
 };
@@ -166,8 +166,46 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         let (write, fence) = self.begin_fenced(id)?;
         let (cells, value) = catch_panic(|| edit(&write.edit(self.all_rows())))??;
         let mutation = self.admit(&write, cells.into(), fence)?;
+        let guard = (!mutation.is_empty() && self.context.folders.is_guard(id)).then(|| {
+            let Edit { entity, dot, .. } = write.edit(self.batch.rows());
+            (entity.clone(), dot)
+        });
         self.finish(write, mutation)?;
+        if let Some((before, dot)) = guard {
+            self.correct_guard(id, &before, dot)?;
+        }
         Ok(value)
+    }
+
+    /// Takes back the roles that the write `dot` has given without naming them. This looks only at
+    /// its result, so it holds for each command and protocol.
+    fn correct_guard(
+        &mut self,
+        id: &EntityId,
+        before: &Entity,
+        dot: Dot,
+    ) -> Result<(), ServiceError> {
+        let now_ms = self.context.now_ms;
+        let after = self.batch.entity(id)?;
+        let Some(change) = catch_panic(|| GuardChange::new(before, &after, dot, now_ms))? else {
+            return Ok(());
+        };
+        self.write_guard(id, |edit| edit.correct_guard(&change))
+    }
+
+    /// Makes a write of the node itself to a guard, unless it has no cells.
+    pub(crate) fn write_guard(
+        &mut self,
+        id: &EntityId,
+        edit: impl FnOnce(&MapEdit<'_>) -> Vec<FieldCell>,
+    ) -> Result<(), ServiceError> {
+        let write = self.batch.begin(id)?;
+        let now_ms = self.context.now_ms;
+        let cells = catch_panic(|| edit(&map_edit(&write.edit(self.batch.rows()), now_ms)))?;
+        if cells.is_empty() {
+            return Ok(());
+        }
+        self.finish(write, cells.into())
     }
 
     /// Begins a write that the client's lease, or its lack of one, allows. Also returns its fence.
@@ -221,7 +259,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
                 check_value_count(id, edit.entity, &cells)?;
             }
             if is_map && fence.as_ref() > edit.entity.fence() {
-                cells = map_edit(&edit, request.now_ms).whole(&cells).into();
+                cells = whole_map(id, cells.after(edit.entity), &edit, request).into();
             } else if is_map {
                 for mark in file::release_marks(edit.entity, &cells, edit.dot, edit.time) {
                     cells.push(mark);
@@ -257,8 +295,8 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
 
     /// Writes a key-value or a map again without a lease, in `min_epoch` or later.
     pub(crate) fn unbind(&mut self, id: &EntityId, min_epoch: u64) -> Result<(), ServiceError> {
-        let now_ms = self.context.now_ms;
-        self.replace(id, min_epoch, |edit| whole_key(id, edit, now_ms))
+        let context = self.context;
+        self.replace(id, min_epoch, |edit| whole_key(id, edit, context))
     }
 
     /// Deletes an entity for a purge, with the cells that `deletion` returns. It needs no lease.
@@ -418,13 +456,24 @@ fn has_values(id: &EntityId, cells: &[FieldCell]) -> bool {
 pub(crate) fn whole_key(
     id: &EntityId,
     edit: &Edit<'_>,
-    now_ms: u64,
+    context: &RequestContext,
 ) -> Result<Vec<FieldCell>, ServiceError> {
     Ok(if id.collection() == Collection::Maps {
-        map_edit(edit, now_ms).whole(&[])
+        whole_map(id, edit.entity, edit, context)
     } else {
-        kv::whole(edit.entity, now_ms, edit.dot, edit.time)?
+        kv::whole(edit.entity, context.now_ms, edit.dot, edit.time)?
     })
+}
+
+/// Returns the cells of `edit` that write what `map` shows into an empty entity.
+fn whole_map(
+    id: &EntityId,
+    map: &Entity,
+    edit: &Edit<'_>,
+    context: &RequestContext,
+) -> Vec<FieldCell> {
+    let map = context.folders.visible(id, map, context.now_ms);
+    MapEdit::new(&map, edit.dot, edit.time, context.now_ms).whole()
 }
 
 /// Returns the approximate size of an entity in bytes.

@@ -5,7 +5,7 @@
 //! lists the folders of a member. `docs/design/local-copy.md` has the rules.
 
 use core::fmt;
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use grapevine_crdt::raw::Entity;
 use serde::{Deserialize, Serialize};
@@ -15,8 +15,7 @@ use super::right_template::escape;
 use crate::{
     Collection, EntityId, KeyPattern, Limit, Right, RightTemplate, Role,
     file::FILES_SEGMENT,
-    map::{Excerpt, Map, MapConflicts},
-    offline_edit::without_duplicates,
+    map::{Excerpt, guard::visible_roles, visible_guard},
 };
 
 /// The field of a guard. It maps names such as `email:bob@example.org` to a role.
@@ -161,6 +160,17 @@ impl SharedFolders {
                 .folder_of(&format!("{}/", id.key()))
                 .is_some_and(|folder| folder.guard == *id)
     }
+
+    /// Returns the entity `id` as clients see it. That differs from `stored` only for a guard: see
+    /// [`visible_guard`].
+    #[must_use]
+    pub fn visible<'a>(&self, id: &EntityId, stored: &'a Entity, now_ms: u64) -> Cow<'a, Entity> {
+        if self.is_guard(id) {
+            visible_guard(stored, now_ms)
+        } else {
+            Cow::Borrowed(stored)
+        }
+    }
 }
 
 /// One folder that its owner can share. It need not exist.
@@ -228,8 +238,8 @@ pub enum MemberRole {
 pub struct FolderMembers(Value);
 
 impl FolderMembers {
-    /// A guard that is absent, deleted or expired has no members. A revocation also counts if it is
-    /// a conflict, because the write that hides it had not seen it.
+    /// A guard that is absent, deleted or expired has no members. A revocation wins over each write
+    /// that had not seen it.
     #[must_use]
     pub fn read(guard: &Entity, now_ms: u64) -> Self {
         Self::read_some(guard, None, now_ms)
@@ -266,17 +276,17 @@ impl FolderMembers {
 
     /// With `names`, only the roles of these are right.
     fn read_some(guard: &Entity, names: Option<&[String]>, now_ms: u64) -> Self {
-        let guard = without_duplicates(Collection::Maps, guard);
-        let Some(map) = Map::read(&guard, now_ms) else {
-            return Self(Value::Null);
-        };
-        let (mut roles, conflicts) = map.with_conflicts(MEMBERS, names);
-        if roles.is_object() {
-            for name in hidden_revocations(&conflicts) {
-                roles[name] = REVOKED.into();
-            }
-        }
-        Self(roles)
+        Self(visible_roles(guard, names, now_ms, |_, _| {}))
+    }
+
+    /// Returns false if the guard is absent, or has no object in its field `members`.
+    pub(crate) fn is_object(&self) -> bool {
+        self.0.is_object()
+    }
+
+    /// Returns the role of one name.
+    pub(crate) fn role(&self, name: &str) -> Option<MemberRole> {
+        role(&self.0[name])
     }
 
     /// Returns true if the guard names nobody, not even with an ended share.
@@ -287,11 +297,11 @@ impl FolderMembers {
 
     /// Returns the highest role of a user with these `names`.
     pub(crate) fn highest_role(&self, names: &[String]) -> Option<MemberRole> {
-        names.iter().filter_map(|name| role(&self.0[name])).max()
+        names.iter().filter_map(|name| self.role(name)).max()
     }
 
     /// Returns true if the share of `name` has ended.
-    pub(super) fn is_revoked(&self, name: &str) -> bool {
+    pub(crate) fn is_revoked(&self, name: &str) -> bool {
         self.0[name] == REVOKED
     }
 
@@ -302,24 +312,7 @@ impl FolderMembers {
     }
 }
 
-/// Returns the members whose revocation is a conflict, alone or in a whole field `members`.
-fn hidden_revocations(conflicts: &MapConflicts<'_>) -> Vec<String> {
-    let mut names = Vec::new();
-    for conflict in conflicts.iter().map(|lost| lost.describe()) {
-        match (&conflict.members[..], conflict.lost.value) {
-            _ if conflict.field != MEMBERS => {}
-            ([name], role) if role == REVOKED => names.push(name.clone()),
-            ([], Value::Object(roles)) => {
-                let revoked = roles.into_iter().filter(|(_, role)| role == REVOKED);
-                names.extend(revoked.map(|(name, _)| name));
-            }
-            _ => {}
-        }
-    }
-    names
-}
-
-pub(super) fn role(value: &Value) -> Option<MemberRole> {
+pub(crate) fn role(value: &Value) -> Option<MemberRole> {
     match value.as_str() {
         Some("read") => Some(MemberRole::Read),
         Some("own") => Some(MemberRole::Own),

@@ -95,7 +95,7 @@ impl UnbindRules {
         };
         let collection = incoming.id.collection();
         let cells = if collection == Collection::Maps {
-            MapEdit::new(stored, dot, time, now.unix_ms()).whole(&[])
+            MapEdit::new(stored, dot, time, now.unix_ms()).whole()
         } else if collection == Collection::Kv {
             kv::whole(stored, now.unix_ms(), dot, time).ok()?
         } else {

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use grapevine_crdt::raw::Entity;
 use grapevine_data::{Caller, Features, ServiceError};
 use grapevine_model::{
-    Collection, EntityId, KeyRanges, Role, SharedFolder,
+    Collection, EntityId, KeyRanges, Role, SharedFolder, SharedFolders,
     map::{FieldFilter, Map},
     offline_edit::without_duplicates,
 };
@@ -44,13 +44,19 @@ impl Filter {
     }
 
     /// Returns true for a map that exists, and fails a field filter.
-    pub(super) fn excludes(&self, id: &EntityId, entity: &Entity, now_ms: u64) -> bool {
+    pub(super) fn excludes(
+        &self,
+        id: &EntityId,
+        entity: &Entity,
+        folders: &SharedFolders,
+        now_ms: u64,
+    ) -> bool {
         if id.collection() != Collection::Maps || self.fields_of(id.key()).next().is_none() {
             return false;
         }
         // A change has its value in this form.
         let entity = without_duplicates(Collection::Maps, entity);
-        Map::read(&entity, now_ms)
+        Map::read(&folders.visible(id, &entity, now_ms), now_ms)
             .is_some_and(|map| self.fields_of(id.key()).any(|filter| !filter.matches(&map)))
     }
 

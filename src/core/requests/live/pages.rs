@@ -244,7 +244,10 @@ impl PageRenderer {
         for (id, entity) in &page.entities {
             // A client that got the position of this page would never read what it leaves out.
             self.changes.features.require(id.collection())?;
-            let item = if self.filter.excludes(id, entity, now_ms) {
+            let item = if self
+                .filter
+                .excludes(id, entity, &self.changes.folders, now_ms)
+            {
                 self.lists_left.then(|| Change::left(id.key()))
             } else {
                 self.changes.change(id, entity, now_ms, MAX_VALUE_BYTES)

@@ -238,7 +238,7 @@ impl ConflictList {
         let visit = |page: &mut PageBuilder, id: &EntityId, entity: &Entity| {
             // A cursor can name any key.
             if id.key().starts_with(prefix) && caller.rights().may_see(id) {
-                self.add_item(page, id, entity, reader.now_ms)
+                self.add_item(page, id, &reader.visible(id, entity), reader.now_ms)
                     .unwrap_or_else(|| end_item(page, id))?;
                 page.count(entity);
             }

@@ -9,7 +9,7 @@ use grapevine_data::{
     Caller, MapQuery, MapSearch, Matches, Page, PageRequest, QueryCursor, QueryStats, SchemaCache,
     ServiceError, SortKey, VersionSigner, encode_cursor, listed_entry,
 };
-use grapevine_model::{Collection, Limit, PartitionSet, map::Map};
+use grapevine_model::{Collection, Limit, PartitionSet, SharedFolders, map::Map};
 use grapevine_store::Store;
 
 use crate::{Fallible, LocalNode, Reads, Session};
@@ -19,6 +19,7 @@ pub struct LocalSearch {
     store: Store,
     schemas: Arc<SchemaCache>,
     signer: VersionSigner,
+    folders: Arc<SharedFolders>,
     /// The work of the searches so far.
     pub stats: QueryStats,
 }
@@ -26,12 +27,18 @@ pub struct LocalSearch {
 impl LocalSearch {
     /// Begins with all statistics at zero.
     #[must_use]
-    pub fn new(store: Store, schemas: Arc<SchemaCache>, signer: VersionSigner) -> Self {
+    pub fn new(
+        store: Store,
+        schemas: Arc<SchemaCache>,
+        signer: VersionSigner,
+        folders: Arc<SharedFolders>,
+    ) -> Self {
         Self {
             stats: QueryStats::default(),
             store,
             schemas,
             signer,
+            folders,
         }
     }
 
@@ -44,6 +51,7 @@ impl LocalSearch {
                 &snapshot,
                 &*this.schemas.get(&snapshot)?,
                 &this.signer,
+                &this.folders,
                 &this.stats,
             )
         })

@@ -79,7 +79,12 @@ impl KeyData for CommandWriter<'_, '_> {
     }
 
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
-        self.entity(id)
+        let stored = self.entity(id)?;
+        let visible = self
+            .context
+            .folders
+            .visible(id, &stored, self.context.now_ms);
+        Ok(visible.into_owned())
     }
 
     fn rows(&self) -> &impl Rows {
@@ -139,7 +144,7 @@ impl KeyData for SnapshotData<'_> {
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
         let entity = self.reader.view.entity(id)?.unwrap_or_default();
         *self.read_bytes += bytes_of(&entity);
-        Ok(entity)
+        Ok(self.reader.visible(id, &entity).into_owned())
     }
 
     fn rows(&self) -> &impl Rows {

@@ -89,7 +89,13 @@ impl MapCommand {
         let now_ms = writer.context.now_ms;
         let is_limited = writer.context.scope().is_limited();
         let is_guard = writer.context.folders.is_guard(id);
-        writer.write(id, |edit| {
+        // These read the whole map anyway. Any other write settles the conflicts of its paths.
+        let reads_all = matches!(self, Self::Put { .. } | Self::Settle(..))
+            || (preconditions.if_match.is_some() && !preconditions.requires_only_existence());
+        if is_guard && reads_all {
+            writer.write_guard(id, |edit| edit.store_revocations())?;
+        }
+        let mut reply = writer.write(id, |edit| {
             let write = judge.map_edit(edit, now_ms);
             preconditions.check_write(|| {
                 // Any tag matches, and that of a map needs all its fields.
@@ -163,7 +169,16 @@ impl MapCommand {
                 }
                 Self::Delete => Ok((judge.admit(edit, write.delete())?, Reply::Deleted)),
             }
-        })
+        })?;
+        if is_guard
+            && let Reply::Map {
+                fields: Some(fields),
+                ..
+            } = &mut reply
+        {
+            *fields = MapFields::Guard(writer.batch.entity(id)?, now_ms);
+        }
+        Ok(reply)
     }
 }
 

@@ -16,7 +16,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{EntityId, Limit, PartitionSet, map::Map};
+use grapevine_model::{EntityId, Limit, PartitionSet, SharedFolders, map::Map};
 use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +53,7 @@ impl MapSearch {
         snapshot: &Snapshot,
         schemas: &RecordSchemas,
         signer: &VersionSigner,
+        folders: &SharedFolders,
         stats: &QueryStats,
     ) -> Result<Matches, ServiceError> {
         snapshot.require(self.partitions)?;
@@ -78,6 +79,7 @@ impl MapSearch {
             rights: self.rights.as_deref(),
             now_ms: self.now_ms,
             render: &render,
+            folders,
             stats,
             matches: self.page,
             cost: 0,

@@ -221,14 +221,13 @@ impl<'a> MapEdit<'a> {
             .finish()
     }
 
-    /// Returns the cells that write the whole map as it is after `cells`, into an empty entity.
-    /// There is always at least one, so that a deletion has its fence too.
+    /// Returns the cells that write the whole map into an empty entity. There is always at least
+    /// one, so that a deletion has its fence too.
     #[must_use]
-    pub fn whole(&self, cells: &[FieldCell]) -> Vec<FieldCell> {
-        let after = merged(self.entity, cells);
+    pub fn whole(&self) -> Vec<FieldCell> {
         let empty = Entity::default();
         let edit = MapEdit::new(&empty, self.dot, self.time, self.now_ms);
-        let Some(map) = Map::read(&after, self.now_ms) else {
+        let Some(map) = Map::read(self.entity, self.now_ms) else {
             return edit.write().touch().finish();
         };
         edit.put(&map.fields().collect(), map.expires_ms)

@@ -37,7 +37,7 @@ struct StoredValue<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Write<'t, 'a> {
     pub(super) entry: Entry<'a>,
-    json: &'t Value,
+    pub(super) json: &'t Value,
     original: &'t Value,
     pub(super) is_object: bool,
 }

@@ -12,7 +12,7 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Collection, EntityId, ExpiryRow, Limit, PartitionSet,
+    Collection, EntityId, ExpiryRow, Limit, PartitionSet, SharedFolders,
     map::{Map, is_shared_term},
 };
 use grapevine_store::{IndexReader, Listed, Listing, Snapshot, break_if, break_on_error};
@@ -50,6 +50,7 @@ pub(super) struct Search<'a> {
     pub(super) rights: Option<&'a [Limit]>,
     pub(super) now_ms: u64,
     pub(super) render: &'a Render<'a>,
+    pub(super) folders: &'a SharedFolders,
     /// True for a count without a filter.
     pub(super) counts_all: bool,
     pub(super) stats: &'a QueryStats,
@@ -316,6 +317,7 @@ impl Search<'_> {
             BYTES_PER_READ
         };
         self.cost += 1 + entity.encoded_bytes() / unit;
+        let entity = &*self.folders.visible(id, entity, self.now_ms);
         let map = Map::read(entity, self.now_ms);
         let Some(map) = map.filter(|map| self.query.filter.matches(map)) else {
             return Ok(());
