@@ -18,6 +18,7 @@ from pathlib import Path
 
 from recording.clusters import record_clusters
 from recording.fleet import record_fleet
+from recording.late_edits import record_late_edits
 from recording.sharded_backup import record_sharded_backup
 from support.namespaces import private_network
 from support.nodes import new_secret
@@ -43,6 +44,8 @@ def main() -> None:
             record_fleet(program, scratch, recorded / "fleet")
         if not (release / "sharded_backup").exists():
             record_sharded_backup(program, scratch, secret, recorded / "sharded_backup")
+        if not (release / "late_edits").exists():
+            record_late_edits(program, scratch, recorded / "late_edits")
         names = sorted(path.name for path in recorded.iterdir())
         if not names:
             sys.exit(f"{release} is complete, and the files of a release never change")
