@@ -59,6 +59,16 @@ fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     Ok(took_ms)
 }
 
+/// Two ships return after deletions were forgotten.
+fn run_beyond_the_hold(seed: u64, fault: Fault) -> Result<u64, String> {
+    let mut world = voyage(seed, 2, Some(fault));
+    let took_ms = heal_and_compare(&mut world)?;
+    if !world.disturbed {
+        world.compare_order_of_puts()?;
+    }
+    Ok(took_ms)
+}
+
 #[test]
 fn a_long_absence_changes_no_result() {
     assert_seeds_pass(|seed| run_with(seed, None), "a_long_absence");
@@ -73,15 +83,17 @@ fn a_late_edit_is_later_than_a_deletion_that_its_client_had_read() {
 #[test]
 #[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
 fn nodes_agree_count_right_and_keep_the_order_of_puts_after_the_hold_has_ended() {
-    let run = |seed| {
-        let mut world = voyage(seed, 2, Some(Fault::HoldsNothing));
-        let took_ms = heal_and_compare(&mut world)?;
-        if !world.disturbed {
-            world.compare_order_of_puts()?;
-        }
-        Ok(took_ms)
-    };
+    let run = |seed| run_beyond_the_hold(seed, Fault::HoldsNothing);
     assert_seeds_pass(run, "after_the_hold");
+}
+
+#[test]
+#[cfg_attr(not(full_tests), ignore = "slow: add --ignored, or use .ci/run")]
+fn the_check_finds_a_rejoin_that_changes_the_order_of_puts() {
+    let fault = Fault::RaisesLateEdits;
+    fault.assert_found(|seed| {
+        run_beyond_the_hold(seed, fault).is_err_and(|text| text.contains("without timers"))
+    });
 }
 
 #[test]

@@ -110,6 +110,8 @@ pub(crate) enum Fault {
     RejoinsWithoutIssuing,
     /// A rejoin takes no edit for older than the GC frontier.
     IgnoresLateEdits,
+    /// A rejoin raises old edits above the GC frontier, and no hold keeps that down.
+    RaisesLateEdits,
     /// A machine that went back to a snapshot writes on under its old incarnation although the
     /// clock leapt.
     IgnoresLeaps,

@@ -323,6 +323,9 @@ impl Node {
                 Job::Apply(ticket, op, announced) => {
                     let outcome = if fault == Some(Fault::IgnoresLateEdits) {
                         write_batch.apply(without_late_edits(op, self.incarnation), announced)
+                    } else if fault == Some(Fault::RaisesLateEdits) {
+                        let op = raising_late_edits(op, self.incarnation, write_batch.state());
+                        write_batch.apply(op, announced)
                     } else {
                         write_batch.apply_as(op, announced, || self.incarnation)
                     };
@@ -541,6 +544,20 @@ fn without_late_edits(mut op: Op, replica: ReplicaId) -> Op {
             replica,
             time,
             kind: RewriteKind::Rejoin { now: time },
+        });
+    }
+    op
+}
+
+/// Changes a rejoin so that no edit stays older than the GC frontiers.
+fn raising_late_edits(mut op: Op, replica: ReplicaId, state: &State) -> Op {
+    if let Claim::Rejoin(rejoin) = &mut op.claim {
+        let ours = state.partition(op.partition).frontier.rank;
+        let time = Timestamp::from_u64(ours.max(rejoin.frontier.rank).get() + 1);
+        rejoin.rewrite = Some(CellRewrite {
+            replica,
+            time,
+            kind: RewriteKind::RaisingRejoin { now: time },
         });
     }
     op

@@ -91,7 +91,11 @@ impl World {
         let now_ms = self.true_ms();
         let writes = StoredWrites::from_cut(&node.state.cut());
         let before = self.horizon(number);
-        let is_held = self.fault != Some(Fault::HoldsNothing) && !self.evictions(number).is_empty();
+        let has_hold = !matches!(
+            self.fault,
+            Some(Fault::HoldsNothing | Fault::RaisesLateEdits)
+        );
+        let is_held = has_hold && !self.evictions(number).is_empty();
         let holds = BTreeSet::from_iter(self.last_contact_ms.filter(|_| is_held));
         let writes = (&writes, &before);
         let due = PrunePlan::new(&node.rows, writes, RETENTION, &members, &holds, now_ms);

@@ -135,6 +135,14 @@ def test_a_put_without_a_member_reveals_no_hidden_role(node):
     assert role(node) is None
 
 
+def test_a_late_revocation_has_not_lost_to_a_later_role(node):
+    node.call("PUT", GUARD, {"members": {BOB: "read"}})
+    read = version(node)
+    node.call("PATCH", GUARD, {"members": {BOB: "write"}})
+    assert not share(node, read, "none", ago_s=60).get("later")
+    assert role(node) == "none"
+
+
 def test_other_maps_have_no_revocations(node):
     path = "/v1/maps/clubs%2F7"
     node.call("PUT", path, {"members": {BOB: "write"}})

@@ -12,6 +12,7 @@ use grapevine_crdt::raw::{Dot, Timestamp, Value as CellValue};
 use grapevine_model::{
     EditOutcome, EntityId, EntityVersion, Frontier, Horizon, MergeContext, Mutation, OfflineEdit,
     StoreHooks,
+    map::retain_visible_roles,
     offline_edit::writes_of,
     set::{self, SetKey},
 };
@@ -256,6 +257,9 @@ impl OfflineCommand {
         let mut cells = judge.admit_edit(edit, cells, self.facts(transaction))?;
         if let EditOutcome::Applied(later) | EditOutcome::Hidden(later) = &mut outcome {
             later.retain(|winner| !judge.is_reserved(&winner.field));
+            if is_guard {
+                retain_visible_roles(later, cells.after(edit.entity), context.now_ms);
+            }
         }
         complete(&mut cells)?;
         let mut writes = writes_of(self.edit.id, edit.entity);

@@ -31,7 +31,7 @@ pub use edit::{FieldChanges, MapEdit};
 pub use erasure::erase_members;
 pub use excerpt::Excerpt;
 pub use filter::{FieldFilter, InvalidFilter};
-pub use guard::{GuardChange, visible_guard};
+pub use guard::{GuardChange, retain_visible_roles, visible_guard};
 pub use offline::{offline_deletion, offline_patch, offline_put};
 pub use patch::Patch;
 pub use proposal::{ProposedRecord, pointer};

@@ -16,7 +16,7 @@ use super::{
     tree::Tree,
 };
 use crate::{
-    Collection, FolderMembers, MemberRole,
+    Collection, FolderMembers, MemberRole, WinningEdit,
     access::share::{MEMBERS, REVOKED, role},
     merged,
     offline_edit::without_duplicates,
@@ -91,6 +91,20 @@ pub fn visible_guard(guard: &Entity, now_ms: u64) -> Cow<'_, Entity> {
     match &revocation_cells(guard, None, now_ms)[..] {
         [] => Cow::Borrowed(guard),
         cells => Cow::Owned(merged(guard, cells)),
+    }
+}
+
+/// Takes the `later` edits that an offline edit has met, and leaves out the roles that lose to a
+/// revocation in `guard`.
+pub fn retain_visible_roles(later: &mut Vec<WinningEdit>, guard: &Entity, now_ms: u64) {
+    let member_of = |edit: &WinningEdit| match &edit.members[..] {
+        [name] if edit.field == MEMBERS && role(&edit.value).is_some() => Some(name.clone()),
+        _ => None,
+    };
+    let names: Vec<_> = later.iter().filter_map(member_of).collect();
+    if !names.is_empty() {
+        let roles = visible_roles(guard, Some(&names), now_ms, |_, _| {});
+        later.retain(|edit| member_of(edit).is_none_or(|name| roles[name] != REVOKED));
     }
 }
 
