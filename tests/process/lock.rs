@@ -87,6 +87,18 @@ fn every_stop_signal_ends_all_descendants_before_the_lease_is_released() {
 }
 
 #[test]
+fn the_command_may_use_huge_pages() {
+    let bench = Bench::start();
+    let script = "grep THP_enabled /proc/self/status";
+    let direct = run(Command::new("sh").args(["-c", script]));
+    let locked = run(&mut bench.prepare(grapevine(), "60", script));
+    assert_eq!(
+        String::from_utf8_lossy(&locked.stdout),
+        String::from_utf8_lossy(&direct.stdout)
+    );
+}
+
+#[test]
 fn the_lease_is_held_until_a_slow_child_has_stopped() {
     let bench = Bench::start();
     let slow = "trap 'sleep 1; echo 1 > stopped; exit' TERM; echo $$ > worker; \

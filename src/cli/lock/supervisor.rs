@@ -18,6 +18,7 @@ use grapevine_platform::uptime;
 use rustix::{
     fs::{Mode, OFlags, fcntl_setfl},
     process::{Signal, getpid, getppid, kill_process},
+    thread::disable_transparent_huge_pages,
 };
 use tokio::time::Instant;
 
@@ -115,6 +116,8 @@ fn spawn(words: &[String]) -> anyhow::Result<Child> {
     } else {
         0
     };
+    // Our allocator has turned huge pages off for this process, and the command would inherit that.
+    let _unsupported = disable_transparent_huge_pages(false);
     Command::new(program)
         .args(arguments)
         .process_group(group)
