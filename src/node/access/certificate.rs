@@ -4,7 +4,10 @@
 //! Clients trust exactly this certificate, so the node never replaces it. Its dates are fixed,
 //! because clocks can be wrong, and no node may stop on a date.
 
-use std::{collections::BTreeSet, io, net::IpAddr, ops::Range};
+use std::{
+    collections::BTreeSet, io, net::IpAddr, ops::Range, process::Command, sync::mpsc, thread,
+    time::Duration,
+};
 
 use grapevine_config::NodeConfig;
 use grapevine_secret::write_private;
@@ -17,6 +20,8 @@ use crate::NodeError;
 
 /// A machine without a battery starts in 1970.
 const VALIDITY: Range<OffsetDateTime> = OffsetDateTime::UNIX_EPOCH..datetime!(2100-01-01 0:00 UTC);
+/// How long the node waits for its full host name, because the DNS server may be unreachable.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A self-signed certificate and its private key, both in PEM.
 pub struct SelfSigned {
@@ -27,12 +32,15 @@ pub struct SelfSigned {
 }
 
 impl SelfSigned {
-    /// Creates a certificate for `hosts`, which are DNS names or IP addresses.
+    /// Creates a certificate for `hosts`, which are DNS names or IP addresses. Its subject begins
+    /// with `label`, which may have 27 characters.
     pub fn new(
-        subject: &str,
+        label: &str,
         hosts: Vec<String>,
         validity: Range<OffsetDateTime>,
     ) -> io::Result<Self> {
+        // OpenSSL finds a trusted certificate by its subject, so it cannot trust two with the same.
+        let subject = format!("{label} {}", Uuid::now_v7());
         let create = || {
             let mut params = CertificateParams::new(hosts)?;
             params.not_before = validity.start;
@@ -61,10 +69,8 @@ pub fn create_own_certificate(config: &NodeConfig) -> Result<(), NodeError> {
     if !config.uses_own_certificate() || setup.certificate().exists() {
         return Ok(());
     }
-    // OpenSSL finds a trusted certificate by its subject, and two nodes may have one name.
-    let subject = format!("Grapevine node {}", Uuid::now_v7());
     let create = || {
-        let own = SelfSigned::new(&subject, own_hosts(config)?, VALIDITY)?;
+        let own = SelfSigned::new("Grapevine node", own_hosts(config)?, VALIDITY)?;
         // The certificate is the last file, so that a crash leaves none without its key.
         write_private(&setup.certificate_key(), own.key.as_bytes())?;
         write_private(&setup.certificate(), own.certificate.as_bytes())
@@ -85,12 +91,31 @@ fn own_hosts(config: &NodeConfig) -> io::Result<Vec<String>> {
     let advertised = config.advertise_peer.as_deref();
     let advertised = advertised.and_then(|address| address.rsplit_once(':'));
     let machine = grapevine_platform::host_name();
-    let names = [config.name.as_str(), machine.trim(), "localhost"]
+    let short = machine.split('.').next().unwrap_or_default();
+    let full = full_host_name();
+    // mDNS makes a machine known under `.local`.
+    let local = [config.name.as_str(), short].map(|name| format!("{name}.local"));
+    let names = [config.name.as_str(), &machine, short, "localhost"]
         .into_iter()
+        .chain(local.iter().chain(&full).map(String::as_str))
         .chain(advertised.map(|(host, _)| host.trim_matches(['[', ']'])))
         .filter(|name| ServerName::try_from(*name).is_ok());
     let hosts: BTreeSet<String> = (names.map(str::to_owned))
         .chain(addresses.map(|ip: IpAddr| ip.to_string()))
         .collect();
     Ok(Vec::from_iter(hosts))
+}
+
+/// Returns the host name with its domain. Usually only the resolver knows the domain, and the
+/// standard library cannot ask it for that.
+fn full_host_name() -> Option<String> {
+    if !cfg!(unix) {
+        return None;
+    }
+    let (sender, receiver) = mpsc::channel();
+    let look_up = move || sender.send(Command::new("hostname").arg("-f").output());
+    thread::Builder::new().spawn(look_up).ok()?;
+    let output = receiver.recv_timeout(LOOKUP_TIMEOUT).ok()?.ok()?;
+    let name = String::from_utf8_lossy(&output.stdout);
+    output.status.success().then(|| name.trim().to_owned())
 }
