@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, iter::successors, sync::Arc};
 
-use grapevine_client::explain_tls_error;
+use grapevine_client::{explain_tls_error, tls_config};
 use hyper::Uri;
 use hyper_rustls::HttpsConnector;
 use hyper_util::{
@@ -12,7 +12,7 @@ use hyper_util::{
     },
     rt::TokioIo,
 };
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::either::Either;
 use tower::ServiceExt as _;
@@ -36,18 +36,7 @@ pub(super) fn client_config() -> ClientConfig {
     if let Some(error) = found.errors.first() {
         tracing::warn!(%error, "cannot read all certificate authorities");
     }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.certs);
-    #[expect(
-        deprecated,
-        reason = "post-quantum key exchange needs aws-lc, a long build in C"
-    )]
-    let provider = ring::default_provider();
-    ClientConfig::builder_with_provider(provider.into())
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions")
-        .with_root_certificates(roots)
-        .with_no_client_auth()
+    tls_config(found.certs)
 }
 
 /// Returns the message of an error with those of its sources, where hyper keeps the details.

@@ -57,6 +57,8 @@ pub use admin::users::Users;
 pub use client::Client;
 pub use connection::address::NodeAddress;
 pub use connection::call::{Condition, Tagged};
+#[doc(hidden)]
+pub use connection::trust::tls_config;
 pub use data::batch::{MAX_BATCH, WriteResult};
 pub use data::counters::{Counter, Counters, Tally};
 pub use data::files::Files;

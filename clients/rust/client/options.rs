@@ -126,8 +126,8 @@ impl ClientOptions {
         self.nodes.iter()
     }
 
-    /// Trusts only these certificate authorities (PEM) for `https` nodes. Default: those that the
-    /// system trusts.
+    /// Trusts only these certificates (PEM) for `https` nodes. One that is no authority, such as a
+    /// node's own, vouches only for itself. Default: those that the system trusts.
     #[must_use]
     pub fn authorities(mut self, pem: Vec<u8>) -> Self {
         self.authorities = Some(pem);
