@@ -99,7 +99,7 @@ pub enum Refusal {
     BadToken,
     /// The JWT is not accepted.
     BadJwt(InvalidJwt),
-    /// The node has not loaded the keys of the issuer yet, so it cannot check a JWT.
+    /// The node cannot check a JWT yet: it has no keys of the issuer, or they may be out of date.
     NoKeys,
     /// The node has not received the access tokens of its cluster yet, so it cannot check one.
     NotSynced,
@@ -217,9 +217,7 @@ impl Guard {
             (Some(bearer), _) => Principal::By(self.recognize(&bearer, client)?),
             (None, Some(issuer)) => match issuer.verify(token, now_ms) {
                 Ok(user) => Principal::User(user),
-                Err(InvalidJwt::UnknownKey) if issuer.keys().is_none() => {
-                    return Err(Refusal::NoKeys);
-                }
+                Err(InvalidJwt::KeyNotLoaded) => return Err(Refusal::NoKeys),
                 Err(error) => return Err(self.fail_with(client, Refusal::BadJwt(error))),
             },
             (None, None) => return Err(self.fail(client)),

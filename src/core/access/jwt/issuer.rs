@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -17,13 +17,15 @@ use tokio::sync::{Notify, watch};
 use super::{
     KeySet,
     claims::{Claims, check_audience, remove_unverified_email},
-    keys::read_header,
+    keys::{Header, read_header},
 };
 
 /// A request with an unknown key waits this long for the keys to be loaded again.
 const RELOAD_WAIT: Duration = Duration::from_secs(2);
 /// The maximum number of cached users and of their rights, together.
 const MAX_CACHE_WEIGHT: usize = 200_000;
+/// The maximum number of remembered tokens with an unknown key.
+const MAX_MISSES: usize = 10_000;
 
 /// A user whose JWT was verified.
 #[derive(Debug)]
@@ -104,6 +106,8 @@ pub struct Issuer {
     /// `None` until the keys were loaded once.
     keys: watch::Sender<Option<Arc<KeySet>>>,
     unknown_key: Notify,
+    /// By the hash of a token with an unknown key: the keys that the node had when it first came.
+    misses: Mutex<BTreeMap<[u8; 32], Weak<KeySet>>>,
     cache: Mutex<Cache>,
 }
 
@@ -129,6 +133,7 @@ impl Issuer {
             templates: write.chain(read).collect(),
             keys: watch::Sender::new(None),
             unknown_key: Notify::new(),
+            misses: Mutex::default(),
             cache: Mutex::default(),
         })
     }
@@ -144,8 +149,17 @@ impl Issuer {
         self.keys.borrow().clone()
     }
 
-    /// Replaces the keys. The tokens and streams of a removed key end.
+    /// Replaces the keys. The tokens and streams of a removed key end. Call it after each load,
+    /// also if nothing has changed.
     pub fn set_keys(&self, keys: KeySet) {
+        let ids = keys.unusable_ids();
+        if !ids.is_empty() && self.keys().unwrap_or_default().unusable_ids() != ids {
+            tracing::warn!(
+                ?ids,
+                "`jwt_keys` has keys that cannot be used, so their JWTs are refused; use RSA with \
+                 at least 2048 bits, P-256, P-384 or Ed25519"
+            );
+        }
         self.keys.send_replace(Some(Arc::new(keys)));
     }
 
@@ -175,10 +189,31 @@ impl Issuer {
             return;
         };
         let mut keys = self.keys.subscribe();
-        if !self.keys().is_some_and(|keys| keys.has_key_for(&header)) {
-            self.unknown_key.notify_one();
+        if self.require_key(token, &header).is_err() {
             let _not_reloaded = tokio::time::timeout(RELOAD_WAIT, keys.changed()).await;
         }
+    }
+
+    /// Returns the current keys if one fits `header`. Otherwise it asks for a new load.
+    fn require_key(&self, token: &str, header: &Header) -> Result<Arc<KeySet>, InvalidJwt> {
+        let keys = self.keys().ok_or(InvalidJwt::KeyNotLoaded)?;
+        if keys.has_key_for(header) {
+            return Ok(keys);
+        }
+        let current = Arc::downgrade(&keys);
+        let mut misses = lock(&self.misses);
+        if misses.len() >= MAX_MISSES {
+            misses.clear();
+        }
+        let hash = blake3::hash(token.as_bytes()).into();
+        let first = misses.entry(hash).or_insert_with(|| current.clone());
+        self.unknown_key.notify_one();
+        // Only keys that were loaded after the token came show that the issuer lacks its key.
+        Err(if first.ptr_eq(&current) {
+            InvalidJwt::KeyNotLoaded
+        } else {
+            InvalidJwt::UnknownKey
+        })
     }
 
     /// Returns the user of a token. The token may have expired.
@@ -187,13 +222,10 @@ impl Issuer {
         if let Some(user) = self.cached_user(&hash) {
             return Ok(user);
         }
-        let keys = self.keys().unwrap_or_default();
+        let keys = self.require_key(token, &read_header(token)?)?;
         let verified = keys.verify(token, &self.name);
-        // A Redis client has not waited for the key, and a new key can have the id of an old one.
-        if matches!(
-            verified,
-            Err(InvalidJwt::UnknownKey | InvalidJwt::Signature)
-        ) {
+        // A new key can have the id of an old one.
+        if matches!(verified, Err(InvalidJwt::Signature)) {
             self.unknown_key.notify_one();
         }
         let (mut json, key) = verified?;
@@ -260,6 +292,9 @@ pub enum InvalidJwt {
     /// The issuer has no such key.
     #[error("no key in `jwt_keys` fits the `kid` and `alg` of this JWT")]
     UnknownKey,
+    /// The key may be new. The node has not loaded the keys since the token first came.
+    #[error("this node has not loaded the key of this JWT yet")]
+    KeyNotLoaded,
     /// The key has not signed this content.
     #[error("the signature of this JWT is wrong")]
     Signature,

@@ -2,11 +2,14 @@
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use jsonwebtoken::{
-    Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header,
-    jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyOperations, PublicKeyUse},
+    Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind,
+    jwk::{AlgorithmParameters, EllipticCurve, Jwk},
 };
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
-use serde::{Deserialize, de::Error as _};
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error as _, IgnoredAny},
+};
 use serde_json::Value;
 
 use super::InvalidJwt;
@@ -18,10 +21,34 @@ const MIN_RSA_BYTES: usize = 256;
 const ED25519_BYTES: usize = 32;
 /// The accepted values of the header `typ`. An issuer signs other types too, such as logout tokens.
 const TOKEN_TYPES: [&str; 4] = ["jwt", "at+jwt", "application/jwt", "application/at+jwt"];
+/// The members of a public key that have a number in base64.
+const NUMBER_MEMBERS: [&str; 4] = ["n", "e", "x", "y"];
 
 /// The keys that can verify a signature.
 #[derive(Debug, Default, PartialEq)]
-pub struct KeySet(Vec<PublicKey>);
+pub struct KeySet {
+    keys: Vec<PublicKey>,
+    /// The ids of the keys that are meant for signatures, but are weak, damaged or unsupported.
+    unusable: Vec<String>,
+}
+
+/// The header of a token. That of `jsonwebtoken` does not know the name `Ed25519`.
+#[derive(Deserialize)]
+pub(super) struct Header {
+    #[serde(deserialize_with = "read_algorithm")]
+    alg: Algorithm,
+    kid: Option<String>,
+    typ: Option<String>,
+    crit: Option<IgnoredAny>,
+}
+
+fn read_algorithm<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Algorithm, D::Error> {
+    match String::deserialize(deserializer)?.as_str() {
+        // RFC 9864 replaces the name `EdDSA` by that of the curve.
+        "Ed25519" => Ok(Algorithm::EdDSA),
+        name => name.parse().map_err(D::Error::custom),
+    }
+}
 
 #[derive(Debug)]
 struct PublicKey {
@@ -36,43 +63,51 @@ struct PublicKey {
 impl KeySet {
     /// Reads a JWKS. Leaves out shared secrets, weak keys, keys for encryption, and unknown kinds.
     pub fn from_jwks(jwks: &Value) -> Result<Self, serde_json::Error> {
-        let keys = jwks["keys"].as_array();
-        let keys = keys.ok_or_else(|| serde_json::Error::missing_field("keys"))?;
-        let keys: Vec<_> = keys.iter().filter_map(PublicKey::from_jwk).collect();
+        let all = jwks["keys"].as_array();
+        let all = all.ok_or_else(|| serde_json::Error::missing_field("keys"))?;
+        let mut keys = Vec::new();
+        let mut unusable = Vec::new();
+        for jwk in all.iter().filter(|jwk| is_for_signatures(jwk)) {
+            match PublicKey::from_jwk(jwk) {
+                Some(key) => keys.push(key),
+                None => unusable.push(jwk["kid"].as_str().unwrap_or_default().to_owned()),
+            }
+        }
         if keys.len() > MAX_KEYS {
             return Err(serde_json::Error::custom(format!(
                 "it has more than {MAX_KEYS} keys"
             )));
         }
-        Ok(Self(keys))
+        Ok(Self { keys, unusable })
     }
 
     /// Returns the number of keys.
     #[must_use]
     pub const fn count(&self) -> usize {
-        self.0.len()
+        self.keys.len()
+    }
+
+    pub(super) fn unusable_ids(&self) -> &[String] {
+        &self.unusable
     }
 
     pub(super) fn contains(&self, fingerprint: &str) -> bool {
-        self.0.iter().any(|key| key.fingerprint == fingerprint)
+        self.keys.iter().any(|key| key.fingerprint == fingerprint)
     }
 
     pub(super) fn has_key_for(&self, header: &Header) -> bool {
-        self.0.iter().any(|key| key.fits(header))
+        self.keys.iter().any(|key| key.fits(header))
     }
 
     /// Checks the signature and the issuer of a token. Returns its claims, and the fingerprint of
     /// its key.
     pub(super) fn verify(&self, token: &str, issuer: &str) -> Result<(Value, String), InvalidJwt> {
         let header = read_header(token)?;
-        if !self.has_key_for(&header) {
-            return Err(InvalidJwt::UnknownKey);
-        }
         let (message, signature) = token.rsplit_once('.').ok_or(InvalidJwt::Malformed)?;
         let (_, payload) = message.split_once('.').ok_or(InvalidJwt::Malformed)?;
         let signature = decode_part(signature)?;
         let key = self
-            .0
+            .keys
             .iter()
             .find(|key| key.fits(&header) && key.has_signed(message.as_bytes(), &signature))
             .ok_or(InvalidJwt::Signature)?;
@@ -94,7 +129,12 @@ fn decode_part(part: &str) -> Result<Vec<u8>, InvalidJwt> {
 
 /// Returns the header of a token, unless no key of any key set could make the token valid.
 pub(super) fn read_header(token: &str) -> Result<Header, InvalidJwt> {
-    let header = jsonwebtoken::decode_header(token).map_err(|_| InvalidJwt::Malformed)?;
+    let parts: Vec<&str> = token.splitn(4, '.').collect();
+    let [header, _claims, _signature] = parts[..] else {
+        return Err(InvalidJwt::Malformed);
+    };
+    let header: Header =
+        serde_json::from_slice(&decode_part(header)?).map_err(|_| InvalidJwt::Malformed)?;
     let token_type = header.typ.as_deref().unwrap_or("jwt").to_ascii_lowercase();
     // `crit` lists extensions that a receiver must understand, and we know none (RFC 7515, 4.1.11).
     if !TOKEN_TYPES.contains(&token_type.as_str()) || header.crit.is_some() {
@@ -106,20 +146,31 @@ pub(super) fn read_header(token: &str) -> Result<Header, InvalidJwt> {
     Ok(header)
 }
 
+/// Returns false if the issuer has given a key another purpose, such as encryption.
+fn is_for_signatures(jwk: &Value) -> bool {
+    let operations = jwk["key_ops"].as_array();
+    (jwk["use"].is_null() || jwk["use"] == "sig")
+        && operations.is_none_or(|all| all.iter().any(|operation| operation == "verify"))
+}
+
 impl PublicKey {
     fn from_jwk(json: &Value) -> Option<Self> {
-        let jwk = Jwk::deserialize(json).ok()?;
+        let mut json = json.clone();
+        // The numbers must be base64url without padding, but some issuers use plain base64.
+        for member in NUMBER_MEMBERS {
+            if let Some(Value::String(text)) = json.get_mut(member) {
+                *text = text
+                    .trim_end_matches('=')
+                    .replace('+', "-")
+                    .replace('/', "_");
+            }
+        }
+        let jwk = Jwk::deserialize(&json).ok()?;
         let key = DecodingKey::from_jwk(&jwk).ok()?;
         let algorithm = algorithm(&jwk, &key)?;
         let material = serde_json::to_vec(&jwk.algorithm).ok()?;
-        let common = jwk.common;
-        let is_for_signatures =
-            matches!(common.public_key_use, None | Some(PublicKeyUse::Signature))
-                && common
-                    .key_operations
-                    .is_none_or(|all| all.contains(&KeyOperations::Verify));
-        is_for_signatures.then(|| Self {
-            id: common.key_id,
+        Some(Self {
+            id: jwk.common.key_id,
             algorithm,
             key,
             fingerprint: blake3::hash(&material).to_string(),
