@@ -16,5 +16,6 @@ mod shares;
 mod side_channels;
 mod tokens;
 mod undo;
+mod uploads;
 mod users;
 pub(crate) mod world;

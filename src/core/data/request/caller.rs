@@ -41,6 +41,8 @@ pub struct Caller {
     pub(crate) connection: Option<Arc<SharePermit>>,
     /// Checks during a long request that the client's token is still valid.
     pub guard: Arc<Guard>,
+    /// The time at which a user's upload began; `None` for any other request.
+    pub(super) upload_start_ms: Option<u64>,
     pub(crate) long_reads: Arc<LongReads>,
     /// The wall clock of this node, by which tokens and data expire.
     pub clock: Arc<dyn WallClock>,
@@ -65,6 +67,7 @@ impl Caller {
             shares: UsedShares::default(),
             source,
             guard: clients.guard.clone(),
+            upload_start_ms: None,
             long_reads: clients.long_reads.clone(),
             clock: clients.clock.clone(),
             audit: clients.audit,
@@ -84,6 +87,7 @@ impl Caller {
             scope: self.scope(),
             guard: &self.guard,
             clock: &*self.clock,
+            upload_start_ms: self.upload_start_ms,
             auditor: self.audit(),
         }
     }
@@ -179,6 +183,14 @@ impl Caller {
             self.connection = Some(Arc::new(permit));
         }
         Ok(())
+    }
+
+    /// Marks the request as a write with a body, which began at `start_ms`. Some JWTs last only a
+    /// minute, so a slow upload would fail with each new one.
+    pub const fn begin_upload(&mut self, start_ms: u64) {
+        if matches!(self.principal, Principal::User(_)) {
+            self.upload_start_ms = Some(start_ms);
+        }
     }
 
     /// Sets the tracker that records the writes of this client until replicas confirm them.

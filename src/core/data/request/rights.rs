@@ -13,6 +13,9 @@ use grapevine_util::clock::WallClock;
 
 use crate::{Auditor, ServiceError};
 
+/// For this long after the start of an upload, the expiry of its JWT is judged by that start.
+const UPLOAD_GRACE_MS: u64 = 15 * 60 * 1_000;
+
 /// The rights of one client on this node. [`Caller::rights`](crate::Caller::rights) returns them.
 pub struct Rights<'a> {
     pub(super) principal: &'a Principal,
@@ -23,6 +26,7 @@ pub struct Rights<'a> {
     /// Knows the valid tokens, and the scope of this node.
     pub(super) guard: &'a Guard,
     pub(super) clock: &'a dyn WallClock,
+    pub(super) upload_start_ms: Option<u64>,
     pub(super) auditor: Auditor<'a>,
 }
 
@@ -30,7 +34,12 @@ impl<'a> Rights<'a> {
     /// Returns an error if the client would not be admitted any more.
     pub fn check_valid(&self) -> Result<(), AccessEnded> {
         let now_ms = self.clock.unix_ms();
-        let is_valid = self.guard.still_admits(self.principal, now_ms);
+        // Only the expiry depends on this time. A block or a removed key ends an upload at once.
+        let time_ms = self
+            .upload_start_ms
+            .filter(|start_ms| now_ms.saturating_sub(*start_ms) < UPLOAD_GRACE_MS)
+            .unwrap_or(now_ms);
+        let is_valid = self.guard.still_admits(self.principal, time_ms);
         is_valid.then_some(()).ok_or(AccessEnded)
     }
 

@@ -97,11 +97,13 @@ impl HttpState {
         &self,
         request: &Parts,
         policy: &Policy,
+        has_body: bool,
     ) -> Result<Option<Caller>, Problem> {
         check_encoding(&request.headers)?;
         let Some(role) = policy.role_for(&request.method) else {
             return Ok(None);
         };
+        let start_ms = self.local.now_ms();
         let mut caller = self.authenticate(request, policy.credentials)?;
         if let Some(account) = &caller.account {
             account.check_rate().map_err(ServiceError::from)?;
@@ -116,6 +118,9 @@ impl HttpState {
         }
         if role == Role::Read || request.method.is_safe() {
             return Ok(Some(caller));
+        }
+        if has_body {
+            caller.begin_upload(start_ms);
         }
         let concern = super::write_concern::read(&request.headers)?;
         Ok(Some(

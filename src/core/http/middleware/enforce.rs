@@ -64,7 +64,7 @@ async fn admit_and_run(
     let arrival = ArrivalTime(state.local.now_ms());
     let has_body = !body.is_end_stream();
     state.wait_for_jwt_check(&parts, has_body).await;
-    let caller = match state.authorize(&parts, &guard.policy) {
+    let caller = match state.authorize(&parts, &guard.policy, has_body) {
         Ok(caller) => caller,
         Err(problem) => return ((guard.policy.render_problem)(problem, &parts), None),
     };
