@@ -1,14 +1,15 @@
 """A client can neither make nginx take a node for dead, nor use up its connections or its disk."""
 
 import os
+import re
 import signal
 from contextlib import ExitStack, closing, suppress
 
 import pytest
 
-from support.nginx import Nginx
-from support.nodes import FAILURES
-from support.tools import require
+from support.nginx import CONFIGURATION, Nginx
+from support.nodes import ENVIRONMENT, FAILURES
+from support.tools import require, run
 
 
 @pytest.fixture
@@ -93,6 +94,26 @@ def test_a_node_that_hangs_gets_no_further_requests(nginx, nodes):
         nginx.send("GET", "/gv")
         for _ in range(10):
             assert nginx.send("GET", "/ping").status == 200
+
+
+def test_over_tls_only_nodes_with_a_trusted_certificate_get_requests(program, start_node, tmp_path):
+    require("nginx", "nginx-light")
+    nodes, certificates = [], []
+    for name in ["one", "two", "three"]:
+        # `init` makes the certificate that a hub has by default.
+        setup = tmp_path / f"{name}-setup"
+        flags = ["--name", name, "--setup-dir", setup, "--data", tmp_path / f"{name}-unused"]
+        run(program, "init", *flags, env=ENVIRONMENT | {"HOME": str(tmp_path)})
+        tls = {"tls_cert": setup / "cert.pem", "tls_key": setup / "key.pem"}
+        nodes.append(start_node(name, new_cluster="true", insecure="true", **tls))
+        nodes[-1].call("PUT", "/v1/kv/name", name)
+        certificates.append(tls["tls_cert"].read_text())
+    (tmp_path / "nodes.pem").write_text("".join(certificates[:2]))
+    enabled = re.sub(r"# (set \$|proxy_ssl_)", r"\1", CONFIGURATION.read_text())
+    configuration = tmp_path / "grapevine.conf"
+    configuration.write_text(enabled.replace("/etc/nginx", str(tmp_path)))
+    with Nginx(tmp_path / "nginx", [node.http for node in nodes], configuration) as nginx:
+        assert {nginx.send("GET", "/v1/kv/name").body for _ in range(6)} == {b"one", b"two"}
 
 
 def test_one_address_gets_a_share_of_the_connections(nginx):

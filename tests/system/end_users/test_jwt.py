@@ -1,7 +1,9 @@
 """A node accepts the JWTs of its issuer, and no others."""
 
+import base64
 import contextlib
 import http.server
+import json
 import select
 import socket
 import threading
@@ -13,7 +15,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from support.https import serve_https
+from support.nginx import Nginx
 from support.nodes import ENVIRONMENT, Connection, Node, eventually, host_and_port
+from support.tools import require
 
 
 def status(node, token, path="/v1/tokens/self"):
@@ -38,6 +42,30 @@ def test_each_algorithm_works_after_a_rotation_and_the_old_key_does_not(node, is
     issuer.rotate("plain", "RS256", rsa.generate_private_key(65537, 2048), alg=None)
     eventually(lambda: status(node, issuer.token()), 200)
     assert status(node, issuer.token(header={"alg": "PS256"})) == 401
+
+
+def test_both_names_of_ed25519_work_in_a_token_and_in_a_key(start_node, settings, issuer):
+    issuer.rotate("new", "EdDSA", ed25519.Ed25519PrivateKey.generate(), alg="Ed25519")
+    node = start_node("one", **settings)
+    signer = jwt.PyJWS()
+    signer.register_algorithm("Ed25519", jwt.get_algorithm_by_name("EdDSA"))
+    claims = jwt.api_jws.decode(issuer.token(), options={"verify_signature": False})
+    for name in ["EdDSA", "Ed25519"]:
+        assert status(node, signer.encode(claims, issuer.key, name)) == 200, name
+
+
+@pytest.mark.parametrize("encode", [base64.urlsafe_b64encode, base64.b64encode])
+def test_the_numbers_of_a_key_may_have_padding(start_node, settings, issuer, encode):
+    tokens, keys = [], []
+    for algorithm, key in [("ES256", None), ("RS256", rsa.generate_private_key(65537, 2048))]:
+        issuer.rotate(algorithm, algorithm, key)
+        for name in issuer.jwk.keys() & set("nexy"):
+            issuer.jwk[name] = encode(jwt.utils.base64url_decode(issuer.jwk[name])).decode()
+        tokens.append(issuer.token())
+        keys.append(issuer.jwk)
+    issuer.jwks.write_text(json.dumps({"keys": keys}))
+    node = start_node("one", **settings)
+    assert [status(node, token) for token in tokens] == [200, 200]
 
 
 def test_forged_and_foreign_tokens_are_refused(node, issuer):
@@ -82,7 +110,9 @@ def test_a_token_with_its_own_key_or_an_odd_subject_is_refused(node, issuer):
 @pytest.mark.parametrize(("bits", "use"), [(1024, "sig"), (2048, "enc")])
 def test_a_weak_key_or_a_key_for_encryption_signs_nothing(start_node, settings, issuer, bits, use):
     issuer.rotate("bad", "RS256", rsa.generate_private_key(65537, bits), use=use)
-    assert status(start_node("one", **settings), issuer.token()) == 401
+    node = start_node("one", **settings)
+    assert status(node, issuer.token()) == 401
+    assert node.log.read_text().count('\\"bad\\"') == (use == "sig"), "one warning has its id"
 
 
 def test_no_claim_reaches_the_keys_of_another_user(node, issuer):
@@ -119,6 +149,39 @@ def test_a_stream_ends_when_its_token_expires(node, issuer):
     assert time.time() >= expires
 
 
+@pytest.mark.parametrize("has_proxy", [False, True])
+def test_an_upload_is_stored_although_its_token_expires(node, issuer, tmp_path, has_proxy):
+    with contextlib.ExitStack() as stack:
+        address = node.http
+        if has_proxy:
+            require("nginx", "nginx-light")
+            address = stack.enter_context(Nginx(tmp_path / "nginx", [node.http] * 3)).http
+        token = issuer.token(exp=time.time() + 2)
+
+        def slow_body():
+            yield bytes(20_000)
+            eventually(lambda: status(node, token), 401)
+            yield bytes(20_000)
+
+        connection = stack.enter_context(contextlib.closing(Connection(address, token=token)))
+        connection.call("PUT", "/v1/kv/users%2Fann%2Fa", slow_body(), {"Content-Length": "40000"})
+    node.token = issuer.token()
+    assert node.call("GET", "/v1/kv/users%2Fann%2Fa").body == bytes(40_000)
+
+
+def test_an_upload_ends_when_its_key_is_removed(node, issuer):
+    token = issuer.token()
+    with socket.create_connection(host_and_port(node.http)) as upload, upload.makefile() as lines:
+        head = "PUT /v1/kv/users%2Fann%2Fa HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n"
+        head += f"Expect: 100-continue\r\nAuthorization: Bearer {token}\r\n\r\n"
+        upload.sendall(head.encode())
+        assert " 100 " in next(lines) + next(lines)
+        issuer.rotate("second")
+        eventually(lambda: status(node, token), 401)
+        upload.sendall(b"x")
+        assert " 401 " in next(lines)
+
+
 def test_a_ticket_opens_only_streams_until_its_key_is_removed(node, issuer):
     node.token = issuer.token()
     ticket = node.call("POST", "/v1/tickets").json()["ticket"]
@@ -150,6 +213,32 @@ def test_keys_from_a_url_work_after_a_start_without_network(program, start_node,
     node.kill()
     node.start(env=ENVIRONMENT)
     assert status(node, issuer.token()) == 200
+
+
+def test_an_unknown_key_gets_503_until_the_issuer_has_responded(start_node, settings, issuer):
+    is_up = threading.Event()
+
+    class Keys(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            is_up.wait()
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n" + issuer.jwks.read_bytes())
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Keys) as server:
+        threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
+        is_up.set()
+        url = f"http://127.0.0.1:{server.server_port}/"
+        node = start_node("one", **settings | {"jwt_keys": url})
+        old = issuer.token()
+        is_up.clear()
+        issuer.rotate("second")
+        new = issuer.token()
+        assert [status(node, token) for token in [old, new]] == [200, 503]
+        is_up.set()
+        eventually(lambda: status(node, new), 200)
+        eventually(lambda: status(node, old), 401)
+        server.shutdown()
+    issuer.rotate("third")
+    assert [status(node, token) for token in [new, issuer.token()]] == [200, 503]
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
