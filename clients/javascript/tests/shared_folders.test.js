@@ -275,6 +275,80 @@ test("a revocation is sent before a backlog that needs several requests", async 
   );
 });
 
+/** Ann's quota refuses a record in her board. Returns the role of Bob on the node. */
+async function refuseRecord({ ann, bob, board, cards }) {
+  await site.admin().request("PUT", "/v1/admin/users/quota", { json: { prefix: `users/${ann.name}/`, bytes: 50_000 } });
+  await cards(ann).create("large", { text: "x".repeat(60_000) });
+  await ann.copy.sync();
+  assert.deepEqual(await refusals(ann.copy), ["over_quota"]);
+  return async () => (await site.admin().maps.get(board.slice(0, -1))).members[bob.member];
+}
+
+test("a lower role passes a refused record, and a higher one waits for it", async (t) => {
+  const shared = await sharedBoard(t);
+  const { ann, bob, board, share } = shared;
+  const roleOfBob = await refuseRecord(shared);
+  await share("own");
+  assert.equal(await roleOfBob(), "own");
+  await update(ann.copy.collection(`users/${ann.name}/boards/`), "7", { title: "Closed", members: { [bob.member]: "read" } });
+  await ann.copy.sync();
+  assert.equal(await roleOfBob(), "read");
+  await bob.untilFolder(board, "readable");
+  // The second role is lower than the one that waits, but no node has confirmed that.
+  for (const role of ["write", "own"]) {
+    await share(role);
+    assert.equal(await roleOfBob(), "read");
+  }
+});
+
+test("a lower role waits if a revocation has arrived before it", async (t) => {
+  const shared = await sharedBoard(t);
+  const { ann, bob, board } = shared;
+  const roleOfBob = await refuseRecord(shared);
+  ann.connect(0, "lost response");
+  await ann.copy.share(board, bob.member, "none");
+  await assert.rejects(ann.copy.sync());
+  await ann.copy.share(board, bob.member, "read");
+  ann.connect();
+  await untilSynced(ann.copy);
+  assert.deepEqual([await roleOfBob(), await refusals(ann.copy)], ["none", ["over_quota", "behind"]]);
+});
+
+test("a lower role is sent before a backlog", async (t) => {
+  const { ann, bob, board, cards } = await sharedBoard(t);
+  ann.connect(0, "offline");
+  await cards(ann).create("2", { text: "new" });
+  await ann.copy.share(board, bob.member, "read");
+  const seen = readAfterEachMerge(ann, bob);
+  ann.connect();
+  await untilSynced(ann.copy);
+  assert.doesNotMatch(seen[0], /"new"/);
+  assert.match(seen.at(-1), /"new"/);
+});
+
+for (const isRefused of [false, true])
+  test(`an older batch that ${isRefused ? "is refused" : "waits"} does not undo a lower role`, async (t) => {
+    const shared = await sharedBoard(t);
+    const { ann, bob, board, cards } = shared;
+    if (isRefused) await refuseRecord(shared);
+    const boards = ann.copy.collection(`users/${ann.name}/boards/`);
+    ann.connect(0, "offline");
+    const form = boards.form(await boards.get("7"));
+    await ann.copy.batch((batch) => {
+      batch.create(cards(ann), "2", { text: "new" });
+      batch.save(form, { members: { [bob.member]: "own", "sub:cy": "read" } });
+    });
+    await ann.copy.share(board, bob.member, "read");
+    ann.connect();
+    await untilSynced(ann.copy);
+    await bob.untilFolder(board, "readable");
+    if (isRefused) await cards(ann).discard("large");
+    await ann.copy.sync();
+    assert.deepEqual(await ann.copy.pending(), []);
+    const { fields, conflicts } = await ann.copy.get("maps", board.slice(0, -1));
+    assert.deepEqual([fields.members, conflicts], [{ [bob.member]: "read", "sub:cy": "read" }, 0]);
+  });
+
 test("a share does not overtake the removal of private values", async (t) => {
   for (const hasGuard of [true, false]) {
     const [ann, bob] = [await new User(t, site.cluster).open(), new User(t, site.cluster)];

@@ -28,12 +28,23 @@ export function changedMembers({ collection, patch = {} }) {
     : undefined;
 }
 
-/** True if an edit gives somebody a role. @param {Edit} edit */
-export function grantsRole({ collection, patch, fields = patch }) {
-  const members = collection === "maps" && literal(fields?.members);
+/** It is -1 for what is no role. @param {unknown} role */
+export const roleRank = (role) => ROLES.indexOf(/** @type {FolderRole} */ (role));
+
+/** Returns the members that have more than `none`. @param {unknown} members */
+export function withAccess(members) {
   const entries = isObject(members) ? Object.entries(members) : [];
-  return entries.some(([name, role]) => name.includes(":") && isRole(role) && role !== "none");
+  return entries.filter(([name, role]) => name.includes(":") && roleRank(role) > 0);
 }
+
+/** Returns what an edit writes in the field `members`. @param {Edit} edit @returns {Fields} */
+export function writtenMembers({ collection, patch, fields = patch }) {
+  const members = collection === "maps" && literal(fields?.members);
+  return isObject(members) ? members : {};
+}
+
+/** True if an edit gives somebody a role. @param {Edit} edit */
+export const grantsRole = (edit) => withAccess(writtenMembers(edit)).length > 0;
 
 /** The deletion of a guard has ended its shares, so they must not return with it. @param {Fields} fields */
 export function withoutMembers(fields) {

@@ -8,7 +8,6 @@
 import { formatJson } from "../../util.js";
 import { editsOf, entityOf, indexRange } from "../database.js";
 import { editIds, requestForm } from "../edits.js";
-import { grantsRole } from "../members.js";
 import {
   changeKey,
   groupBy,
@@ -18,7 +17,7 @@ import {
   readUnconfirmed,
   withDoubt,
 } from "../queue.js";
-import { folderEdits, heldGrants, isNewGrant } from "./grants.js";
+import { folderEdits, grantsAmong, heldGrants, newGrants, withoutGrants } from "./grants.js";
 import { withNewId } from "./join.js";
 import { removesInMap } from "./map_change.js";
 
@@ -80,12 +79,8 @@ export async function takeRequest(tables, limits) {
   const { edits: queue, meta } = tables;
   /** @type {Map<number, PendingEdit[]>} */
   const rests = new Map();
-  // A revocation passes a backlog, because it cannot wait for it.
-  const shares = (await queue.list({ index: "members" }, MAX_EDITS)).filter(isDue);
-  const revocations = shares.filter((edit) => !grantsRole(edit));
-  const isUrgent = (/** @type {PendingEdit[]} */ linked) => !linked.some(isNewGrant);
-  const urgent = revocations.length ? (await readLinked(queue, revocations)).filter(isUrgent) : [];
-  const next = urgent.length ? urgent : await readNext(queue, lineBytes);
+  const urgent = await readUrgent(tables);
+  const next = urgent.length ? urgent : await readNext(tables, lineBytes);
   const held = await heldGrants(tables, next);
   if (held.length) return { edits: [], rests, held };
   const groups = next.map((linked) => {
@@ -95,9 +90,8 @@ export async function takeRequest(tables, limits) {
     return group;
   });
   // After one refused edit of a record, a node can refuse the others in the same request too.
-  const share = groups.find((group, index) =>
-    group.every((edit) => edit.members && (index === 0 || !isNewGrant(edit))),
-  );
+  const grants = await newGrants(tables, groups.slice(1));
+  const share = groups.find((group) => group.every((edit) => edit.members && !grants.has(edit)));
   const count = (share ?? fitting(groups, lineBytes)).length;
   const [newId, unconfirmed] = await Promise.all([editIds(meta), readUnconfirmed(meta)]);
   const elsewhere = new Set(unconfirmed.map(entityOf));
@@ -122,21 +116,29 @@ export async function takeRequest(tables, limits) {
   return { edits, rests, held };
 }
 
+/** Returns the linked edits that revoke or lower a role. They cannot wait for a backlog. @param {Tables} tables */
+async function readUrgent(tables) {
+  const shares = (await tables.edits.list({ index: "members" }, MAX_EDITS)).filter(isDue);
+  const grants = await grantsAmong(tables, shares);
+  const lowerings = shares.filter((edit) => !grants.has(edit));
+  return lowerings.length ? withoutGrants(tables, await readLinked(tables.edits, lowerings)) : [];
+}
+
 /**
  * Returns the linked edits that are next. Those that give a role wait for all earlier edits, which
  * may remove what the new member must not see. They also wait for the later edits in their folder,
  * because such a save can have replaced a removal.
- * @param {EditQueue} queue
+ * @param {Tables} tables
  * @param {number} lineBytes
  */
-async function readNext(queue, lineBytes) {
+async function readNext(tables, lineBytes) {
+  const { edits: queue } = tables;
   const all = await readLinked(queue, await readDue(queue, lineBytes));
-  const grants = all.flat().filter(isNewGrant);
+  const grants = [...(await newGrants(tables, all))];
   if (grants.length === 0) return all;
-  const isPlain = (/** @type {PendingEdit[]} */ linked) => !linked.some(isNewGrant);
   const grantSeq = Math.max(...grants.map(({ seq }) => seq));
   const isEarlier = (/** @type {PendingEdit} */ { seq }) => seq < grantSeq;
-  const others = all.filter(isPlain);
+  const others = await withoutGrants(tables, all);
   if (others.flat().some(isEarlier)) return others;
   // An update of a text waits for the next keystrokes.
   const delayed = (await queue.list(indexRange("state", "delayed"), MAX_EDITS)).filter(isEarlier);
@@ -144,7 +146,7 @@ async function readNext(queue, lineBytes) {
     (edit) => isDue(edit) || edit.state === "delayed",
   );
   const awaited = [...delayed, ...inFolders];
-  const first = awaited.length ? (await readLinked(queue, awaited)).filter(isPlain) : [];
+  const first = awaited.length ? await withoutGrants(tables, await readLinked(queue, awaited)) : [];
   return first.length ? first : all;
 }
 
