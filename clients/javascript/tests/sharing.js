@@ -119,3 +119,18 @@ export class User {
     return response;
   }
 }
+
+/**
+ * Ann revokes Bob from her board 7, and an edit that has not seen this gives him `read`. Her board 8 has no conflict.
+ * @param {User} ann
+ */
+export async function hideRevocation(ann) {
+  const { maps } = ann.client;
+  const [key, other] = ["7", "8"].map((id) => ann.board(id).slice(0, -1));
+  for (const guard of [key, other]) await maps.put(guard, { title: "Plan", members: { "sub:bob": "write" } });
+  const [{ version }] = (await maps.list({ prefix: key })).items;
+  await maps.patch(key, { members: { "sub:bob": "none" } });
+  const edit = { id: uuid(), at: 0, collection: "maps", key, op: "patch", patch: { members: { "sub:bob": "read" } }, version };
+  await ann.request("POST", "/v1/merge", { now: 0, edits: [edit] });
+  return key;
+}

@@ -4,6 +4,7 @@ import { editedMember } from "./edits.js";
 import { indexedDbStorage } from "./storage/indexed_db.js";
 import { convertFrom05 } from "./v0_5.js";
 import { convertFrom07 } from "./v0_7.js";
+import { convertFrom08, deferOldGuards } from "./v0_8.js";
 
 /** @import { Edit, Fields, PendingEdit, ReadValue, SetAside, SetMember } from "../types.js" */
 /** @import { Progress } from "./progress.js" */
@@ -36,6 +37,7 @@ import { convertFrom07 } from "./v0_7.js";
  * @property {number} clockOffset By how many milliseconds the clocks of the nodes are ahead.
  * @property {import("../types.js").SentEdit[]} recent The last merged edits.
  * @property {string} downloaded The id of the last of those that a download has followed.
+ * @property {string[]} oldGuards See `v0_8.js`.
  * @property {number} countCursor The `seq` of the next retained count that must be sent again.
  */
 /** @typedef {NamedValues & Record<`followed ${string}`, string[]>} MetaValues See `app/follow_list.js`. */
@@ -70,7 +72,7 @@ import { convertFrom07 } from "./v0_7.js";
 export const MEMBER_SEPARATOR = "\u0000";
 
 /** The version of the tables. `meta` has it too, once the rows of older releases are converted. */
-export const FORMAT = 7;
+export const FORMAT = 8;
 const QUEUE = { keyPath: "seq", autoIncrement: true };
 const SCHEMA = {
   version: FORMAT,
@@ -110,12 +112,20 @@ export async function openDatabase(name, storage = indexedDbStorage) {
 
 /** @param {import("./storage/interface.js").Database<unknown>} database */
 async function convert(database) {
-  if (await database.read(["meta"], ({ meta }) => meta.get("format"))) return;
-  await database.write(["edits", "outcomes", "setAside", "meta"], async (tables) => {
+  const [stored, oldGuards] = await database.read(["meta"], ({ meta }) =>
+    Promise.all([meta.get("format"), meta.get("oldGuards")]),
+  );
+  if (stored === FORMAT && !oldGuards) return;
+  await database.write(["entities", "edits", "outcomes", "setAside", "meta"], async (tables) => {
     // Another tab may have been faster.
-    if (await tables.meta.get("format")) return;
-    await convertFrom05(tables);
-    await convertFrom07(tables);
+    const format = await tables.meta.get("format");
+    if (!format) {
+      await convertFrom05(tables);
+      await convertFrom07(tables);
+    }
+    const current = /** @type {Tables} */ (/** @type {unknown} */ (tables));
+    if (format !== FORMAT) await convertFrom08(current);
+    await deferOldGuards(current);
     tables.meta.put(FORMAT, "format");
   });
 }

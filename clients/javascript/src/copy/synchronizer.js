@@ -6,6 +6,7 @@ import { sleep } from "../util.js";
 import { POLLED } from "./state.js";
 import { download, Uploader } from "./sync/index.js";
 import { runSyncLoop } from "./sync_loop.js";
+import { confirmOldGuards } from "./v0_8.js";
 
 /** @import { CopyChange, CopyState } from "../types.js" */
 /** @import { Access, Scope } from "./scopes.js" */
@@ -39,6 +40,8 @@ export class Synchronizer {
   #queued;
   /** @type {Promise<void> | undefined} */
   #delay;
+  /** @type {Promise<void> | undefined} */
+  #guardCheck;
   /** True if the last synchronization has failed, and no page has arrived since. */
   hasFailed = false;
   /** Asks the loop for a synchronization. */
@@ -144,6 +147,8 @@ export class Synchronizer {
     await followed;
     this.hasFailed = false;
     await uploader.noteDownload();
+    this.#guardCheck ??= confirmOldGuards(client, database, signal);
+    await this.#guardCheck;
     return [...new Set(scopes.flatMap(({ collection }, index) => (fits[index] ? [] : collection)))];
   }
 }
