@@ -21,6 +21,7 @@ mod growth;
 mod hot_keys;
 mod refusals;
 mod rights;
+mod scripts;
 mod sets;
 mod transactions;
 

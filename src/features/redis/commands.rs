@@ -7,6 +7,7 @@ mod hashes;
 mod keys;
 mod multi;
 pub(crate) mod scan;
+mod scripts;
 mod server_info;
 pub(crate) mod sets;
 pub(crate) mod table;

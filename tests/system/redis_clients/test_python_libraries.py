@@ -7,6 +7,7 @@ import pytest
 from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import caches
 from django.test import override_settings
+from django_redis.cache import RedisCache
 from flask import Flask
 from flask_caching import Cache
 from redis import Redis
@@ -66,6 +67,40 @@ def test_two_nodes_share_django_sessions(django_caches):
     eventually(lambda: [session("default", key).get("user") for key in keys], [None, "ada"])
     session("default", second.session_key).flush()
     eventually(lambda: session("there", second.session_key).get("user"), None)
+
+
+def test_django_redis_adds_the_counts_of_both_sides_of_a_network_partition(django_settings, dev):
+    here, there = (RedisCache(url, {}) for url in dev.redis_urls)
+    here.set("views", 10, 100)
+    eventually(lambda: there.get("views"), 10)
+    dev.control("cut", "node-2")
+    assert (here.incr("views", 4), here.decr("views"), there.incr("views", 2)) == (14, 13, 12)
+    assert [cache.incr("new", 3, ignore_key_check=True) for cache in (here, there)] == [3, 3]
+    dev.control("heal", "node-2")
+    dev.converge()
+    for cache in (here, there):
+        assert cache.get_many(["views", "new"]) == {"views": 15, "new": 6}
+        assert 0 < cache.ttl("views") <= 100
+    with pytest.raises(ValueError, match="not found"):
+        here.incr("missing")
+    assert not here.has_key("missing")
+    # The library itself adds to a number that is no integer, as it does with Redis.
+    here.set("price", 1.5)
+    assert here.incr("price") == 2.5
+
+
+def test_two_nodes_share_a_django_redis_cache(django_settings, urls):
+    here, there = (RedisCache(url, {}) for url in urls)
+    assert here.add("greeting", {"text": "hello"}, 100)
+    here.set_many({"a1": 1, "a2": [2]}, 100)
+    eventually(lambda: there.get_many(["a1", "a2", "none"]), {"a1": 1, "a2": [2]})
+    eventually(lambda: there.get("greeting"), {"text": "hello"})
+    assert not there.add("greeting", "other")
+    assert there.touch("greeting", 200)
+    assert there.delete_pattern("a*") == 2
+    eventually(lambda: here.keys("*"), ["greeting"])
+    here.clear()
+    eventually(lambda: there.get("greeting"), None)
 
 
 def test_two_nodes_share_a_flask_cache(urls):

@@ -1,4 +1,4 @@
-//! The commands that begin and discard a transaction, and those that are refused.
+//! The commands that begin and discard a transaction.
 //!
 //! There is no `WATCH`, because another node may change a key at any time.
 
@@ -6,17 +6,12 @@ use bytes::Bytes;
 use grapevine_service::access::LimitKind;
 
 use crate::{
-    connection::{client::Client, pipeline::Plan, transaction::Transaction},
+    connection::{client::Client, transaction::Transaction},
     protocol::reply::{RedisError, Reply},
 };
 
 const NO_WATCH: RedisError = RedisError::refusal(
     "ERR WATCH is not supported: another node can change the key at the same time, and both changes are kept. Use a database with consensus for transactions that depend on what they read",
-);
-/// phpredis hides an error that begins with `ERR`, and Laravel's rate limiter then limits nothing.
-const NO_SCRIPTS: RedisError = RedisError::refusal(
-    "UNSUPPORTED scripts are not supported: their result could not be merged with that of another \
-     node",
 );
 
 pub(crate) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
@@ -45,8 +40,4 @@ pub(crate) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, 
 /// `UNWATCH` has nothing to undo. Clients send it when they clean up.
 pub(crate) fn unwatch(_: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     Ok(Reply::OK)
-}
-
-pub(crate) fn script(_: &Client, _arguments: &[Bytes]) -> Result<Plan, RedisError> {
-    Err(NO_SCRIPTS)
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{expiry, hashes, keys, multi, server_info, sets};
+use super::{expiry, hashes, keys, multi, scripts, server_info, sets};
 use crate::{
     connection::{
         client::{Client, unknown_subcommand},
@@ -211,15 +211,15 @@ pub(crate) static COMMANDS: &[CommandSpec] = &[
     // A browser sends this first when a web page makes it send something here.
     other("post", -1, Access::NoLogin, Run::Own(Client::foreign)),
     other("host:", -1, Access::NoLogin, Run::Own(Client::foreign)),
-    // Programs in Lua cannot merge. The names are here for a clear error.
-    data("eval", -1, Access::NoData, NONE, multi::script),
-    data("evalsha", -1, Access::NoData, NONE, multi::script),
-    data("eval_ro", -1, Access::NoData, NONE, multi::script),
-    data("evalsha_ro", -1, Access::NoData, NONE, multi::script),
-    data("script", -1, Access::NoData, NONE, multi::script),
-    data("fcall", -1, Access::NoData, NONE, multi::script),
-    data("fcall_ro", -1, Access::NoData, NONE, multi::script),
-    data("function", -1, Access::NoData, NONE, multi::script),
+    data("eval", -1, Access::Add, NONE, scripts::eval),
+    // These names are here for a clear error.
+    data("evalsha", -1, Access::NoData, NONE, scripts::refuse),
+    data("eval_ro", -1, Access::NoData, NONE, scripts::refuse),
+    data("evalsha_ro", -1, Access::NoData, NONE, scripts::refuse),
+    data("script", -1, Access::NoData, NONE, scripts::refuse),
+    data("fcall", -1, Access::NoData, NONE, scripts::refuse),
+    data("fcall_ro", -1, Access::NoData, NONE, scripts::refuse),
+    data("function", -1, Access::NoData, NONE, scripts::refuse),
 ];
 
 /// Finds the command with this name.

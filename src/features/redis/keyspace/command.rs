@@ -57,6 +57,8 @@ pub enum KeyOperation {
     Read(KeyQuery),
     /// Skips the later operations of the command if the key exists.
     RequireAbsent,
+    /// Skips the later operations of the command unless the key exists.
+    RequirePresent,
     /// Stores a value: see [`Self::set`].
     Set {
         /// The encoded value.
@@ -181,7 +183,7 @@ impl KeyOperation {
     /// Returns true if the later changes of the command are skipped after this result.
     pub(super) fn stops_command(&self, reply: &KeyReply) -> bool {
         match self {
-            Self::RequireAbsent => *reply == KeyReply::Nothing,
+            Self::RequireAbsent | Self::RequirePresent => *reply == KeyReply::Nothing,
             Self::Copy { .. } | Self::CopyMember(..) => *reply != KeyReply::Number(1),
             _ => *reply == KeyReply::WrongType,
         }
@@ -190,7 +192,9 @@ impl KeyOperation {
     /// Returns the name of the operation in the audit log; `None` if it changes nothing.
     pub(super) const fn name(&self) -> Option<&'static str> {
         Some(match self {
-            Self::Read(_) | Self::RequireAbsent | Self::Resume(_) => return None,
+            Self::Read(_) | Self::RequireAbsent | Self::RequirePresent | Self::Resume(_) => {
+                return None;
+            }
             Self::Set { .. } | Self::Replace { .. } | Self::Overwrite(..) => "keys set",
             Self::Append(_) => "keys append",
             Self::Add(_) | Self::AddToField(..) => "keys increment",
@@ -221,7 +225,7 @@ impl KeyOperation {
             {
                 only
             }
-            Self::Delete | Self::RequireAbsent | Self::Resume(_) => only,
+            Self::Delete | Self::RequireAbsent | Self::RequirePresent | Self::Resume(_) => only,
             Self::Set { .. }
             | Self::Replace { .. }
             | Self::Append(_)
@@ -276,7 +280,7 @@ impl KeyOperation {
     /// Returns the role that a client needs. `is_counter` says that a number must be a counter.
     pub(super) const fn role(&self, is_counter: bool) -> Role {
         match self {
-            Self::Read(_) => Role::Read,
+            Self::Read(_) | Self::RequirePresent => Role::Read,
             // As over HTTP, where such a token counts up by one.
             Self::Add(1) if is_counter => Role::Add,
             _ => Role::Write,

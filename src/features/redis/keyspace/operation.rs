@@ -34,6 +34,7 @@ impl KeyOperation {
             }
             Self::Read(_)
             | Self::RequireAbsent
+            | Self::RequirePresent
             | Self::Resume(_)
             | Self::Set { .. }
             | Self::Replace { .. }
@@ -51,7 +52,7 @@ impl KeyOperation {
         writer: &mut CommandWriter<'_, '_>,
     ) -> Result<KeyReply> {
         let needed = match self {
-            Self::Read(_) | Self::RequireAbsent => LookupScope::Visible,
+            Self::Read(_) | Self::RequireAbsent | Self::RequirePresent => LookupScope::Visible,
             Self::Set { exists: None, .. } | Self::Add(_) => LookupScope::Others,
             Self::ChangeFields(_) | Self::AddToField(..) => LookupScope::OthersThanMap,
             _ => LookupScope::All,
@@ -75,6 +76,7 @@ impl KeyOperation {
         match self {
             Self::Read(query) => query.evaluate(id, &visible, key.writer),
             Self::RequireAbsent => Ok(key_type.map_or(KeyReply::Done, |_| KeyReply::Nothing)),
+            Self::RequirePresent => Ok(key_type.map_or(KeyReply::Nothing, |_| KeyReply::Done)),
             Self::Set { exists, .. } | Self::Replace { exists, .. } if is_refused(*exists) => {
                 Ok(KeyReply::Nothing)
             }
