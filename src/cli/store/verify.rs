@@ -53,7 +53,7 @@ impl Verify {
         for name in SMALL_FILES {
             let path = data.join(name);
             if path.exists()
-                && let Err(error) = store::integrity::open_small_file(&path)
+                && let Err(error) = store::integrity::check_small_file(&path)
             {
                 wrong += 1;
                 println!("{name}: {error}");

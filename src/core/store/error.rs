@@ -34,6 +34,12 @@ pub enum StoreError {
          restore a backup, or run `grapevine salvage`"
     )]
     Unrepairable(String),
+    /// `data.redb` is so damaged that redb cannot open it. A salvage cannot read it either.
+    #[error(
+        "data.redb is damaged and cannot be opened ({0}); keep this directory, and replace the \
+         node or restore a backup into an empty directory"
+    )]
+    Unreadable(String),
     /// A value cannot be encoded.
     #[error("{0}")]
     Codec(#[from] CodecError),

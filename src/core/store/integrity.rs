@@ -4,11 +4,14 @@
 //! ends with a checksum of our own: the CRC-32 of the table's name, the key and the value.
 
 use std::{
+    io::{self, ErrorKind},
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
 };
 
-use redb::{Database, StorageError, WriteTransaction};
+use redb::{Database, DatabaseError, StorageError, WriteTransaction, backends::FileBackend};
+
+use crate::files::disk::{DataOptions, open_file};
 
 /// The number of bytes that a checksum adds to a value.
 pub(crate) const CHECKSUM_BYTES: usize = 4;
@@ -68,10 +71,34 @@ pub fn catch_corruption<T, E: From<StorageError>>(
 ///
 /// [`redb::Error::Corrupted`] if the file is damaged, and the errors of the file system.
 pub fn open_small_file(path: &Path) -> Result<Database, redb::Error> {
+    open_checked(path, DataOptions::writable(SMALL_CACHE_BYTES))
+}
+
+/// Checks a file that exists as [`open_small_file`] does, but changes no byte of it.
+///
+/// # Errors
+///
+/// Those of [`open_small_file`].
+pub fn check_small_file(path: &Path) -> Result<(), redb::Error> {
+    let options = DataOptions {
+        is_read_only: true,
+        ..DataOptions::writable(SMALL_CACHE_BYTES)
+    };
+    open_checked(path, options).map(drop)
+}
+
+fn open_checked(path: &Path, options: DataOptions) -> Result<Database, redb::Error> {
+    const ADVICE: &str = "its header is damaged; to start without this file, move it out of the \
+        data directory";
     catch_corruption(|| {
-        let mut database = Database::builder()
-            .set_cache_size(SMALL_CACHE_BYTES)
-            .create(path)?;
+        let mut database = match options.open(FileBackend::new(open_file(path)?)) {
+            Err(DatabaseError::Storage(StorageError::Io(error)))
+                if error.kind() == ErrorKind::InvalidData =>
+            {
+                return Err(io::Error::new(ErrorKind::InvalidData, ADVICE).into());
+            }
+            database => database?,
+        };
         database.check_integrity()?;
         Ok(database)
     })

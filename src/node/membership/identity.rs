@@ -18,7 +18,7 @@ use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LeafId, PartitionSet};
 use grapevine_platform::sync_directory;
-use grapevine_store::{Store, StoreError, run_blocking};
+use grapevine_store::{Store, StoreError, run_blocking, small_file};
 use uuid::Uuid;
 
 use crate::{context::read_member_list, workers::worker::blocking};
@@ -173,8 +173,9 @@ fn read_file(path: &Path) -> Option<BTreeSet<ReplicaId>> {
             Uuid::parse_str(line).ok()?.into_bytes(),
         ))
     };
-    let text = fs::read_to_string(path).ok()?;
-    text.lines().map(parse).collect()
+    small_file::read_with(path, |bytes| {
+        str::from_utf8(bytes).ok()?.lines().map(parse).collect()
+    })
 }
 
 fn write_file(path: &Path, text: &str) -> io::Result<()> {

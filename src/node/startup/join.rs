@@ -128,7 +128,9 @@ fn has_joined(config: &NodeConfig, invitation: &Invitation) -> bool {
 }
 
 fn used_invitations(config: &NodeConfig) -> String {
-    fs::read_to_string(config.setup().used_invitations()).unwrap_or_default()
+    let parse = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+    grapevine_store::small_file::read_with(&config.setup().used_invitations(), parse)
+        .unwrap_or_default()
 }
 
 async fn use_invitation(

@@ -73,7 +73,7 @@ pub(crate) struct Data {
     folders: Arc<FolderFilter>,
     pub(super) pages: Weak<PageChecksums>,
     /// If this is set, changes would stay in memory.
-    pub(super) is_read_only: bool,
+    pub(crate) is_read_only: bool,
 }
 
 impl Data {

@@ -2,17 +2,21 @@
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{Error, ErrorKind, Read, Write},
+    io::{Error, Write},
     ops::Bound::Unbounded,
     path::Path,
     sync::{Arc, Mutex, Weak},
 };
 
 use grapevine_util::mutex::lock;
-use redb::{BackendError, Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Database, DatabaseError, StorageBackend, StorageError};
 
 use super::{
-    data::{disk_reads::DiskReads, page_checksums::PageChecksums, write_back::WriteBack},
+    data::{
+        disk_reads::DiskReads,
+        page_checksums::{PAGE_BYTES, PageChecksums},
+        write_back::WriteBack,
+    },
     overlay::Overlay,
     space::{self, Backlog, Space, SpaceLevel},
     wal::file::WalFile,
@@ -21,12 +25,14 @@ use super::{
 pub(crate) const WAL: &str = "wal.log";
 pub(crate) const DATA: &str = "data.redb";
 
-/// The way to open `data.redb`.
+/// The way to open a file of redb.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DataOptions {
     pub(crate) cache_bytes: usize,
     /// If this is set, no write reaches the disk.
     pub(crate) is_read_only: bool,
+    /// If this is set, a blank file becomes a new database. Otherwise it counts as damaged.
+    pub(crate) may_create: bool,
 }
 
 impl DataOptions {
@@ -34,20 +40,54 @@ impl DataOptions {
         Self {
             cache_bytes,
             is_read_only: false,
+            may_create: true,
         }
     }
 
-    /// Opens the database in `file`, or creates it.
+    /// Opens the database in `file`.
     pub(crate) fn open(self, file: impl StorageBackend) -> Result<Database, DatabaseError> {
-        let mut builder = Database::builder();
-        builder.set_cache_size(self.cache_bytes);
         if self.is_read_only {
-            builder.create_with_backend(Overlay::new(file).map_err(Error::from)?)
+            self.open_backend(Overlay::new(file).map_err(Error::from)?)
         } else {
             settle_length(&file)?;
-            builder.create_with_backend(file)
+            self.open_backend(file)
         }
     }
+
+    fn open_backend(self, file: impl StorageBackend) -> Result<Database, DatabaseError> {
+        if is_blank(&file)? {
+            if !self.may_create {
+                return Err(StorageError::Corrupted("it has no content".to_owned()).into());
+            }
+            // redb creates a database only in a file of length 0. The caller holds the lock of the
+            // write-ahead log, so no other process is creating this file.
+            file.set_len(0).map_err(Error::from)?;
+        }
+        let mut builder = Database::builder();
+        builder.set_cache_size(self.cache_bytes);
+        builder.create_with_backend(file)
+    }
+}
+
+/// The length of redb's magic number.
+const MAGIC_BYTES: usize = 9;
+
+/// Returns true if `file` is new, or a crash has interrupted its creation. redb first writes its
+/// header, then the magic number in front of it, and only then other pages. So a file that has such
+/// pages but no magic number is damaged.
+fn is_blank(file: &impl StorageBackend) -> Result<bool, Error> {
+    let length = file.len()?;
+    let mut buffer = [0; PAGE_BYTES];
+    for offset in (0..length).step_by(PAGE_BYTES) {
+        let max_bytes = if offset == 0 { MAGIC_BYTES } else { PAGE_BYTES };
+        let rest = usize::try_from(length - offset).unwrap_or(usize::MAX);
+        let bytes = &mut buffer[..rest.min(max_bytes)];
+        file.read(offset, bytes)?;
+        if bytes.iter().any(|byte| *byte != 0) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Makes the length of `file` durable. After a failed sync, the kernel may report a length that the
@@ -72,8 +112,8 @@ fn settle_length(file: &impl StorageBackend) -> Result<(), DatabaseError> {
 
 /// Opens the files of a store.
 pub(crate) trait Disk: Send + Sync + 'static {
-    /// Opens or creates the write-ahead log at `path`. Returns [`ErrorKind::WouldBlock`] if it is
-    /// open already.
+    /// Opens or creates the write-ahead log at `path`. Returns [`std::io::ErrorKind::WouldBlock`]
+    /// if it is open already.
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, Error>;
 
     /// Opens or creates `data.redb` at `path`.
@@ -121,13 +161,10 @@ pub(crate) struct FileSystem {
 
 impl Disk for FileSystem {
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, Error> {
-        let file = WalFile::new(open_file(path)?)?;
-        file.try_lock()?;
-        Ok(Box::new(file))
+        Ok(Box::new(lock_wal(path)?))
     }
 
     fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError> {
-        discard_unfinished(path)?;
         let file = WriteBack::new(path, open_file(path)?, self.reads())?;
         *lock(&self.pages) = Arc::downgrade(&file.pages);
         options.open(file)
@@ -162,8 +199,36 @@ impl Disk for FileSystem {
     }
 }
 
+/// The file system for a check. All changes stay in memory (invariant 50).
+#[derive(Debug, Default)]
+pub(crate) struct ReadOnlyDisk(FileSystem);
+
+impl Disk for ReadOnlyDisk {
+    fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, Error> {
+        Ok(Box::new(Overlay::new(lock_wal(path)?)?))
+    }
+
+    fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError> {
+        let options = DataOptions {
+            is_read_only: true,
+            ..options
+        };
+        self.0.open_data(path, options)
+    }
+
+    fn check_space(&self, _directory: &Path, _longest: u64) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
+fn lock_wal(path: &Path) -> Result<WalFile, Error> {
+    let file = WalFile::new(open_file(path)?)?;
+    file.try_lock()?;
+    Ok(file)
+}
+
 /// Opens a file, or creates it.
-fn open_file(path: &Path) -> Result<File, Error> {
+pub(crate) fn open_file(path: &Path) -> Result<File, Error> {
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true).create(true).truncate(false);
     options.open(path)
@@ -177,29 +242,6 @@ fn probe(path: &Path, longest: u64) -> Result<(), Error> {
     file.sync_data()?;
     file.set_len(longest.saturating_add(MIN_FREE_BYTES as u64))
 }
-
-/// Empties a file whose creation was interrupted by a crash. redb writes the magic number last, and
-/// does not open a file without one, although such a file cannot hold data. The caller holds
-/// the lock of the write-ahead log, so no other process is creating this file.
-fn discard_unfinished(path: &Path) -> Result<(), Error> {
-    let mut file = match OpenOptions::new().read(true).write(true).open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error),
-    };
-    let mut head = [0; 16];
-    if file.metadata()?.len() < head.len() as u64 {
-        return Ok(());
-    }
-    file.read_exact(&mut head)?;
-    if head[..MAGIC_BYTES] == [0; MAGIC_BYTES] {
-        file.set_len(0)?;
-    }
-    Ok(())
-}
-
-/// The length of redb's magic number.
-const MAGIC_BYTES: usize = 9;
 
 #[cfg(test)]
 mod tests {

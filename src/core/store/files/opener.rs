@@ -78,8 +78,9 @@ impl Opener {
         if !wal_exists {
             sync_directory(directory).map_err(|source| self.directory_error(source))?;
         }
+        let database = self.open_database_for(&wal)?;
         wal.raise_format()?;
-        let data = self.use_data(self.open_intact()?, wal.store_id())?;
+        let data = self.use_data(self.make_intact(database)?, wal.store_id())?;
         sync_directory(directory).map_err(|source| self.directory_error(source))?;
         check_same_store(wal.store_id(), &data)?;
         Ok(Files { wal, data })
@@ -158,6 +159,7 @@ impl Opener {
             self.open_database_with(DataOptions {
                 cache_bytes: self.options.cache_bytes,
                 is_read_only,
+                may_create: false,
             })
         })?;
         let mut data = self.use_data(database, Uuid::nil())?;
@@ -196,7 +198,7 @@ impl Opener {
 
     /// Reads all data. The memtable gets what is only in the write-ahead log. It has space for all
     /// of it after a crash, so the start need not write to `data.redb`, which could take seconds.
-    /// Only a nearly full disk needs smaller flushes.
+    /// Only a nearly full disk needs smaller flushes. A read-only file gets none.
     pub(crate) fn replay(&self, files: &mut Files) -> Result<ReplayedState, StoreError> {
         self.replay_with(files, |_| {})
     }
@@ -210,7 +212,9 @@ impl Opener {
     ) -> Result<ReplayedState, StoreError> {
         let limits = self.options.batch();
         let Files { wal, data } = files;
-        data.build_search_index()?;
+        if !data.is_read_only {
+            data.build_search_index()?;
+        }
         let (mut mark, mut base) = data.load()?;
         let mut applied = mark.number;
         let mut view = data.view()?;
@@ -238,7 +242,8 @@ impl Opener {
                 clock: state.clock(),
             };
             replayed += 1;
-            if active.percent(&limits) >= FULLEST_PERCENT || active.needs_all_of(space) {
+            let is_full = active.percent(&limits) >= FULLEST_PERCENT || active.needs_all_of(space);
+            if is_full && !data.is_read_only {
                 data.apply(&active, &base, &state, &mark)?;
                 applied = number;
                 view = data.view()?;
@@ -273,9 +278,8 @@ impl Opener {
         Wal::new(file, new_store_id)
     }
 
-    /// Opens `data.redb`. Rebuilds it first if it is damaged.
-    fn open_intact(&self) -> Result<Database, StoreError> {
-        let mut database = self.open_database()?;
+    /// Returns `database`, or its rebuilt file if it is damaged.
+    fn make_intact(&self, mut database: Database) -> Result<Database, StoreError> {
         let rebuild = self.rebuild();
         // This reads the whole file. But damage in its tree could hide data, or show older data.
         if !rebuild.is_pending() && is_intact(&mut database)? {
@@ -288,7 +292,19 @@ impl Opener {
 
     /// Opens `data.redb` as it is.
     pub(crate) fn open_database(&self) -> Result<Database, StoreError> {
-        self.open_database_with(DataOptions::writable(self.options.cache_bytes))
+        self.open_database_with(DataOptions {
+            may_create: false,
+            ..DataOptions::writable(self.options.cache_bytes)
+        })
+    }
+
+    /// Opens the `data.redb` that belongs to `wal`. The first commit comes after the creation of
+    /// that file. So from then on, a blank file has lost its data, and is not created again.
+    pub(crate) fn open_database_for(&self, wal: &Wal) -> Result<Database, StoreError> {
+        self.open_database_with(DataOptions {
+            may_create: wal.is_empty(),
+            ..DataOptions::writable(self.options.cache_bytes)
+        })
     }
 
     fn open_database_with(&self, options: DataOptions) -> Result<Database, StoreError> {
@@ -299,7 +315,10 @@ impl Opener {
             DatabaseError::Storage(StorageError::Io(error)) if is_access_error(error.kind()) => {
                 self.directory_error(error)
             }
-            other => StoreError::storage(other).into_unrepairable(),
+            other => match StoreError::storage(other) {
+                StoreError::Corrupted(reason) => StoreError::Unreadable(reason),
+                error => error,
+            },
         })
     }
 

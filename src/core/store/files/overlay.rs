@@ -1,7 +1,7 @@
-//! A file whose changes stay in memory, so that reads go on while the disk takes no writes.
+//! A file whose changes stay in memory: for a check, and for reads while the disk takes no writes.
 //!
-//! After a failed write, redb must open its file again. That takes a few writes, even if it only
-//! reads afterwards.
+//! redb makes a few writes to open a file, even if it only reads afterwards. Each read looks at all
+//! writes, so they must stay few.
 
 use std::{ops::Bound, sync::Mutex};
 

@@ -137,6 +137,9 @@ impl Wal {
         let mut marker = Marker::default();
         if file.len()? > HEADER_BYTES as u64 {
             file.read(HEADER_BYTES as u64, &mut marker)?;
+        } else {
+            // The file was cut off. Without a segment, it would pass for that of a new store.
+            file.set_len((HEADER_BYTES + SEGMENT_BYTES) as u64)?;
         }
         if marker == Marker::default() {
             marker = rand::random();
@@ -173,6 +176,16 @@ impl Wal {
     /// Returns true if no commit was ever written.
     pub(crate) const fn is_empty(&self) -> bool {
         self.segments.is_empty()
+    }
+
+    /// Returns true if some record can be read. Call it before the replay.
+    pub(crate) fn has_intact_record(&self) -> Result<bool, StoreError> {
+        for (_, position) in &self.record_index {
+            if self.read_record(*position)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the numbers and positions of all records, in order, before they are replayed.

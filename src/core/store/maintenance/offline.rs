@@ -18,7 +18,7 @@ use crate::{
     check_partition, check_search,
     files::{
         data::{Data, Mark},
-        disk::{FileSystem, WAL},
+        disk::{FileSystem, ReadOnlyDisk, WAL},
         memtable::Memtable,
         opener::{
             Files, Opener, ReplayedState, STORE_FILES, check_same_store, close_damaged, is_intact,
@@ -69,26 +69,31 @@ fn view(data: &Data, state: State, mark: Mark) -> Result<Snapshot, StoreError> {
     Ok(Snapshot::from_file(data.view()?, state, mark.number))
 }
 
-/// Checks a closed store without changing its data: every row of `data.redb` against the other rows
-/// and against the vectors, digests and counts, and the chain of the write-ahead log. Calls `find`
-/// for each error, and `progress` with the next partition. Returns the number of entities that it
-/// read.
+/// Checks a closed store, and changes no byte of it. It replays the write-ahead log in memory. Then
+/// it checks every row against the other rows and against the vectors, digests and counts. Calls
+/// `find` for each error, and `progress` with the next partition. Returns the number of entities
+/// that it read.
 pub fn verify(
     directory: &Path,
     find: &mut dyn FnMut(Finding),
     progress: &mut dyn FnMut(PartitionId),
     hooks: &'static StoreHooks,
 ) -> Result<u64, StoreError> {
-    let opener = opener(directory, hooks)?;
+    let opener = Opener {
+        disk: Box::<ReadOnlyDisk>::default(),
+        ..opener(directory, hooks)?
+    };
     let wal = opener.open_wal(None)?;
-    let mut database = opener.open_database()?;
+    let mut database = opener.open_database_for(&wal)?;
     if is_intact(&mut database)? {
-        let data = opener.use_data(database, wal.store_id())?;
-        match check_files(&data, wal, find, progress, hooks) {
+        let mut data = opener.use_data(database, wal.store_id())?;
+        data.is_read_only = true;
+        let mut files = Files { wal, data };
+        match check_files(&opener, &mut files, find, progress) {
             Err(StoreError::Corrupted(what)) => find(Finding::new(None, what)),
             result => return result,
         }
-        database = data.database;
+        database = files.data.database;
     } else {
         find(Finding::new(
             None,
@@ -110,26 +115,28 @@ fn report_damage(
 }
 
 fn check_files(
-    data: &Data,
-    mut wal: Wal,
+    opener: &Opener,
+    files: &mut Files,
     find: &mut dyn FnMut(Finding),
     progress: &mut dyn FnMut(PartitionId),
-    hooks: &'static StoreHooks,
 ) -> Result<u64, StoreError> {
-    check_same_store(wal.store_id(), data)?;
-    let (mark, state) = data.load()?;
-    for id in state.damaged() {
+    check_same_store(files.wal.store_id(), &files.data)?;
+    let snapshot = match opener.replay(files) {
+        Ok(replayed) => replayed.live.snapshot(),
+        Err(error) => {
+            // If `data.redb` is the cause, this fails too, or its check shows why.
+            let (mark, state) = files.data.load()?;
+            let what = format!("the write-ahead log cannot be replayed: {error}");
+            find(Finding::new(None, what));
+            Arc::new(view(&files.data, state, mark)?)
+        }
+    };
+    for id in snapshot.state().damaged() {
         find(Finding::new(
             Some(id.partition()),
             format!("{id} is damaged"),
         ));
     }
-
-    if let Err(error) = wal.replay(&mark, |_, _| Ok(())) {
-        let what = format!("the write-ahead log is damaged: {error}");
-        find(Finding::new(None, what));
-    }
-    let snapshot = view(data, state, mark)?;
     snapshot.data.check_state()?;
     for table in Table::ALL {
         snapshot.scan(table.full_range(), &mut |_, _| ControlFlow::Continue(()))?;
@@ -137,11 +144,11 @@ fn check_files(
     let mut entities = 0;
     for partition in PartitionId::all() {
         progress(partition);
-        entities += check_partition(&snapshot, snapshot.state(), partition, find)?;
+        entities += check_partition(&*snapshot, snapshot.state(), partition, find)?;
     }
     // The next start rebuilds an index of another version.
-    if data.has_current_search()? {
-        check_search(&snapshot, find, hooks)?;
+    if files.data.has_current_search()? {
+        check_search(&*snapshot, find, opener.options.hooks)?;
     }
     Ok(entities)
 }
@@ -159,8 +166,8 @@ pub fn salvage(
         Err(StoreError::WalHeader) => None,
         wal => Some(wal?),
     };
-    wal.as_mut().map_or(Ok(()), Wal::raise_format)?;
     let database = opener.open_database()?;
+    wal.as_mut().map_or(Ok(()), Wal::raise_format)?;
     let rebuilt = opener.rebuild().run(&database, Losses::Any);
     close_damaged(database);
     for partition in rebuilt?.iter() {
@@ -169,7 +176,8 @@ pub fn salvage(
             "unknown entities may be lost".to_owned(),
         ));
     }
-    if wal.is_none() {
+    let lacks_header = wal.is_none();
+    if lacks_header {
         let store_id = opener
             .use_data(opener.open_database()?, Uuid::nil())?
             .store_id()?;
@@ -179,6 +187,11 @@ pub fn salvage(
     }
     drop(wal);
     let mut files = opener.open()?;
+    // If the damage reaches the first record, the marker is lost, and no record can be found.
+    if lacks_header && !files.wal.has_intact_record()? {
+        let what = "the newest writes may be lost, because no record of wal.log can be read";
+        lose(Finding::new(None, what.to_owned()));
+    }
     let ReplayedState { live, base } = match opener.replay(&mut files) {
         Err(StoreError::WalGap { expected, .. }) => {
             let what = format!("the newest writes are lost, from commit {expected} of wal.log on");

@@ -255,7 +255,11 @@ impl Writer {
                 self.publication.stats().reopens += 1;
                 tracing::info!("the storage is open again");
             }
-            Err((ref error @ StoreError::Unrepairable(ref reason), _)) => {
+            Err((
+                ref error @ (StoreError::Unrepairable(ref reason)
+                | StoreError::Unreadable(ref reason)),
+                _,
+            )) => {
                 tracing::error!("{error}");
                 let fault = Fault::from(error);
                 self.publication.refuse_reads(reason);

@@ -165,16 +165,7 @@ impl Disk for CrashDisk {
     }
 
     fn open_data(&self, path: &Path, options: DataOptions) -> Result<Database, DatabaseError> {
-        let backend = self.file(path)?;
-        let mut inner = self.inner();
-        let file = inner.file(&backend.name);
-        let mut magic = [0; 9];
-        if file.len() > 0 && (file.read(0, &mut magic).is_err() || magic == [0; 9]) {
-            // The store does the same with a file whose creation was interrupted by a crash.
-            *file = Medium::default();
-        }
-        drop(inner);
-        options.open(backend)
+        options.open(self.file(path)?)
     }
 
     fn check_space(&self, _directory: &Path, _longest: u64) -> Result<(), Error> {
