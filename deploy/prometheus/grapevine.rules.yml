@@ -23,10 +23,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes because its clock is wrong"
       - alert: GrapevineAlarm
-        expr: increase(grapevine_alarms_total[15m]) > 0
+        expr: increase(grapevine_alarms_total{kind!="clashes"}[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found an error that should never happen: {{ $labels.kind }}"
+      - alert: GrapevineDotsUsedTwice
+        expr: grapevine_alarms_total{kind="clashes"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found that dots were used twice; `grapevine cluster status` there names the counters and keys that may have lost writes"
       - alert: GrapevineDiverging
         expr: grapevine_diverging_partitions > 0
         for: 15m

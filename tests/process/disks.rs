@@ -4,3 +4,4 @@ mod backup;
 mod copies;
 mod damage;
 pub(crate) mod disk_full;
+mod reused_dots;

@@ -440,7 +440,7 @@ export interface AddressBody {
  */
 export interface Alarms {
   /**
-   * Cells from members that have the same dot as a stored cell, but different content.
+   * How often a write had the same dot as another write.
    */
   clashes: number;
   /**
@@ -900,6 +900,11 @@ export interface ClusterStatus {
    * Up to 128 peers that the node has refused in the last minutes, or that have refused it.
    */
   refused: RefusedPeer[];
+  /**
+   * Up to 1,000 entities that may have lost writes, because dots were used twice: on this node,
+   * or on one of its leaves. Each is its collection, a slash, and its key. A restart clears it.
+   */
+  reused_dots: string[];
   sharding: ShardingStatus | null;
   /**
    * Problems with members that need an operator, as sentences that say what to do.

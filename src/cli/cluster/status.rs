@@ -38,7 +38,7 @@ pub(super) fn status_text(status: &ClusterStatus, all: bool) -> String {
         lines.extend(same_kind.iter().map(|line| printable(line)));
     }
     let mut sections = vec![title, lines.join("\n")];
-    sections.push(overview(&status.members, all));
+    sections.push(overview(status, all));
     sections.extend(status.sharding.as_ref().map(layout::sharding_text));
     sections.retain(|section| !section.is_empty());
     sections.join("\n\n")
@@ -85,6 +85,7 @@ fn warnings(status: &ClusterStatus) -> Vec<Vec<String>> {
         )
     });
     let damaged = status.damaged.iter();
+    let reused_dots = status.reused_dots.iter();
     let divergences = status.divergences.iter();
     let blockers = status.collection.blocked_by.iter().map(|member| {
         let time = duration(member.blocked_ms);
@@ -100,6 +101,9 @@ fn warnings(status: &ClusterStatus) -> Vec<Vec<String>> {
     });
     vec![
         status.warnings.clone(),
+        reused_dots
+            .map(|id| format!("may have lost writes: {id}"))
+            .collect(),
         status.node.unmet.iter().cloned().collect(),
         clock
             .map(|fault| format!("refuses writes: {fault}"))
@@ -150,7 +154,8 @@ fn problem(member: &Member) -> Option<String> {
 
 /// Returns the table of the members. Those with a problem come first, and among them the hubs.
 /// Leaves that are only away come after the sick ones, because many may be switched off.
-fn overview(members: &[Member], all: bool) -> String {
+fn overview(status: &ClusterStatus, all: bool) -> String {
+    let members = &status.members;
     let mut sorted: Vec<&Member> = members.iter().collect();
     sorted.sort_by_cached_key(|member| {
         let time_ms = member
@@ -178,8 +183,10 @@ fn overview(members: &[Member], all: bool) -> String {
             "DATA",
             if is_cut_off {
                 offline_progress
-            } else {
+            } else if status.reused_dots.is_empty() {
                 sync_progress
+            } else {
+                progress_after_loss
             },
         ),
         ("ROUTE", route),
@@ -201,6 +208,14 @@ fn overview(members: &[Member], all: bool) -> String {
 fn offline_progress(member: &Member) -> String {
     if member.route == Route::Local {
         return "not connected".to_owned();
+    }
+    sync_progress(member)
+}
+
+/// Like [`sync_progress`], after dots were used twice. Equal data may then lack writes.
+fn progress_after_loss(member: &Member) -> String {
+    if member.alive && member.agrees {
+        return "may lack writes".to_owned();
     }
     sync_progress(member)
 }
@@ -308,6 +323,14 @@ mod tests {
         serde_json::from_value(member).expect("a member")
     }
 
+    fn overview_of(members: Vec<Member>) -> String {
+        let status = ClusterStatus {
+            members,
+            ..ClusterStatus::default()
+        };
+        overview(&status, false)
+    }
+
     #[test]
     fn a_large_cluster_shows_first_who_needs_attention() {
         let shops = (0..200).map(|number| Member {
@@ -318,7 +341,7 @@ mod tests {
         members[50].alive = false;
         members[70].behind_ms = Some(300_000);
         members[199].alive = false;
-        let text = overview(&members, false);
+        let text = overview_of(members);
         let names = text
             .lines()
             .filter_map(|line| line.split_whitespace().next());
@@ -332,13 +355,10 @@ mod tests {
 
     #[test]
     fn the_table_shows_the_relays_the_backlog_and_the_time_left() {
-        let text = overview(
-            &[
-                member("home", "direct", &[], false),
-                member("ship", "relayed", &["home", "port"], true),
-            ],
-            false,
-        );
+        let text = overview_of(vec![
+            member("home", "direct", &[], false),
+            member("ship", "relayed", &["home", "port"], true),
+        ]);
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(
             text.lines().skip(1).map(words).collect::<Vec<_>>(),

@@ -4,7 +4,7 @@
 //! durable. So a backup counts when the node has sent it to its end, and the client confirms it.
 
 use std::{
-    fs, io, iter,
+    io, iter,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
     time::Duration,
@@ -16,7 +16,7 @@ use grapevine_data::{Caller, ServiceError};
 use grapevine_model::{PartitionSet, Role};
 use grapevine_requests::LocalNode;
 use grapevine_secret::write_private;
-use grapevine_store::{Snapshot, bundle::Export, run_blocking};
+use grapevine_store::{Snapshot, bundle::Export, run_blocking, small_file};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,8 @@ impl Backups {
         };
         let header = self.bundles.bundle_header(link).await;
         let snapshot = self.local.store.snapshot();
+        let reused_dots = self.local.store.reused_dots();
+        reused_dots.note_read(&snapshot, PartitionSet::ALL);
         let problem = self.backup_problem(&snapshot);
         let mut record = problem.is_none().then(|| BackupRecord {
             unix_ms: self.local.now_ms(),
@@ -192,10 +194,10 @@ impl BackupLog {
     /// fires.
     fn open(directory: &Path) -> Self {
         let file = directory.join(FILE);
-        let bytes = fs::read(&file).unwrap_or_default();
+        let record = small_file::read_with(&file, |bytes| serde_json::from_slice(bytes).ok());
         Self {
             last_download: Mutex::default(),
-            last_confirmed: Mutex::new(serde_json::from_slice(&bytes).unwrap_or_default()),
+            last_confirmed: Mutex::new(record.unwrap_or_default()),
             file: Mutex::new(file),
         }
     }

@@ -21,6 +21,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::invitation_terms::scope_info;
 
+const REUSED_DOTS: &str = "dots were used twice, for example by a machine that went back to a \
+    snapshot of its memory; check the counters and keys that may have lost writes, and then \
+    restart this node to clear the warning";
+
 /// How often a request that waits for convergence looks whether silent members are back.
 const ABSENCE_PERIOD: Duration = Duration::from_millis(100);
 /// The same at a leaf, which has to ask its hub.
@@ -92,6 +96,8 @@ impl ClusterAdmin {
         let snapshot = self.local.store.snapshot();
         let damaged = snapshot.state().damaged().iter();
         let mut warnings = Vec::from_iter(damage_warning(&members));
+        let reused_dots = self.local.store.reused_dots().entities();
+        warnings.extend((!reused_dots.is_empty()).then(|| REUSED_DOTS.to_owned()));
         warnings.extend(self.cluster.membership_warnings());
         if let Ok(registry) = self.local.registry().read().await {
             warnings.extend(registry.warnings());
@@ -101,6 +107,7 @@ impl ClusterAdmin {
                 .take(MAX_DAMAGED_LISTED)
                 .map(EntityId::to_string)
                 .collect(),
+            reused_dots: reused_dots.iter().map(EntityId::to_string).collect(),
             node: self.node_status(),
             sharding: self.router.map().as_deref().map(count_partitions),
             refused: self.cluster.refused().into_iter().map(refused).collect(),

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{
-    BatchWriter, Commit, Edit, HistoryLimits, Identity, Outcome, Snapshot, StoreError,
+    BatchWriter, Commit, Edit, HistoryLimits, Identity, Outcome, ReusedDots, Snapshot, StoreError,
     StoreOptions, StoreStats,
     files::{
         disk::{Disk, FileSystem},
@@ -229,7 +229,14 @@ impl Store {
         let mut stats = *self.inner.publication.stats();
         (stats.disk_reads, stats.disk_read_time) = self.inner.reads.totals();
         stats.corruptions = self.inner.alarm.corruptions.load(Ordering::Relaxed);
+        stats.clashes = self.reused_dots().count();
         stats
+    }
+
+    /// Returns the entities whose writes share a dot with other writes.
+    #[must_use]
+    pub fn reused_dots(&self) -> &ReusedDots {
+        &self.inner.publication.reused_dots
     }
 
     /// Adds the metrics of the store.

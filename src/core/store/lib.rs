@@ -62,6 +62,7 @@ pub use maintenance::confirmed_time::{ConfirmedTime, TimeUncertainty};
 pub use maintenance::offline::{
     ClockRepair, CompactionStats, compact, repair_clock, salvage, verify,
 };
+pub use maintenance::reused_dots::ReusedDots;
 pub use maintenance::scrub::{ScrubCursor, scrub};
 pub use options::{Identity, StoreOptions};
 pub use prefetch::PrefetchedEntity;

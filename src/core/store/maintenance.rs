@@ -7,5 +7,6 @@ pub(crate) mod confirmed_clock;
 pub(crate) mod confirmed_time;
 pub(crate) mod disk_health;
 pub(crate) mod offline;
+pub(crate) mod reused_dots;
 pub(crate) mod scrub;
 pub(crate) mod watched_clock;

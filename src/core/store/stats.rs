@@ -30,7 +30,7 @@ counters! {
         pub reopens: u64 => "grapevine_store_reopens",
         /// Times that `data.redb` was damaged, and was rebuilt. More than 0 is an alarm.
         pub corruptions: u64,
-        /// Cells of peers that differ from a stored cell with the same dot. More than 0 is an
+        /// Times that an entity had a write whose dot names another write too. More than 0 is an
         /// alarm: there is a bug, a damaged file, or two processes that wrote under one replica id.
         pub clashes: u64,
         /// The deleted data that was garbage-collected.

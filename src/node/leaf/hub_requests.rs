@@ -8,7 +8,7 @@ use std::{
 
 use grapevine_cluster::{MemberStatus, Route, calls::Call, driver::CallLinks};
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{Condition, Root};
+use grapevine_model::{Condition, EntityId, Root};
 use grapevine_sync::engine::BarrierKind;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,22 @@ impl Call for BarrierCall {
     type Error = HubBusy;
 }
 
+/// Names entities of the leaf whose dots were used twice. Often only the leaf can notice that, but
+/// the operator watches the hubs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ReusedDotsCall(pub(crate) Vec<EntityId>);
+
+impl ReusedDotsCall {
+    /// Maximum number of entities in one call.
+    pub(crate) const MAX_ENTITIES: usize = 50;
+}
+
+impl Call for ReusedDotsCall {
+    const NAME: &'static str = "reused-dots";
+    type Response = ();
+    type Error = HubBusy;
+}
+
 /// The error has the members that have not passed a barrier.
 pub(crate) type BarrierResult = Result<(), BTreeSet<ReplicaId>>;
 
@@ -51,6 +67,22 @@ pub(crate) struct HubBusy;
 pub(crate) async fn fetch_hub_view(links: &CallLinks) -> Option<HubView> {
     let (hub, _) = links.hub_connection().await?;
     hub.call(&MembersCall, RESPONSE_TIMEOUT).await.ok()
+}
+
+/// Sends the hub some of the `found` entities that are not `reported` yet, and adds them there.
+pub(crate) async fn report_reused_dots(
+    links: &CallLinks,
+    found: &BTreeSet<EntityId>,
+    reported: &mut BTreeSet<EntityId>,
+) {
+    let new = found.difference(reported).cloned();
+    let call = ReusedDotsCall(new.take(ReusedDotsCall::MAX_ENTITIES).collect());
+    if !call.0.is_empty()
+        && let Some((hub, _)) = links.hub_connection().await
+        && hub.call(&call, RESPONSE_TIMEOUT).await.is_ok()
+    {
+        reported.extend(call.0);
+    }
 }
 
 /// Lets the hub run a barrier. Returns `None` if no hub responds.

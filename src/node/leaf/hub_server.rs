@@ -9,7 +9,9 @@ use grapevine_cluster::{
 use grapevine_sync::engine::BarrierKind;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::hub_requests::{BarrierCall, BarrierResult, HubBusy, HubView, MembersCall};
+use super::hub_requests::{
+    BarrierCall, BarrierResult, HubBusy, HubView, MembersCall, ReusedDotsCall,
+};
 use crate::{context::NodeContext, status::barrier};
 
 /// Maximum number of requests of all leaves in progress. Further ones wait.
@@ -37,6 +39,7 @@ pub(crate) fn start(node: &Arc<NodeContext>, view: Arc<dyn ClusterView>) {
     });
     let mut endpoint = Endpoint::default();
     endpoint.register::<MembersCall>(Arc::clone(&server));
+    endpoint.register::<ReusedDotsCall>(Arc::clone(&server));
     endpoint.register::<BarrierCall>(server);
     if let Some(links) = node.driver.calls.take_incoming(EndpointId::Leaves) {
         let serving = endpoint.serve(links, node.stopping.clone(), Duration::ZERO);
@@ -76,5 +79,19 @@ impl Handler<BarrierCall> for HubServer {
             .map_or(BarrierKind::Convergence, BarrierKind::Departure);
         let within = call.within.min(MAX_WAIT);
         Ok(barrier::wait_at_hub(&self.node, &*self.view, kind, within).await)
+    }
+}
+
+impl Handler<ReusedDotsCall> for HubServer {
+    async fn admit_leaf(&self, _: &PeerInfo, call: ReusedDotsCall) -> Option<ReusedDotsCall> {
+        let is_valid = call.0.len() <= ReusedDotsCall::MAX_ENTITIES
+            && call.0.iter().all(|id| id.check().is_ok());
+        is_valid.then_some(call)
+    }
+
+    async fn handle(&self, call: ReusedDotsCall) -> Result<(), HubBusy> {
+        let _permit = self.acquire().await?;
+        self.node.store.reused_dots().report(call.0);
+        Ok(())
     }
 }

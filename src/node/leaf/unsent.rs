@@ -17,6 +17,7 @@ use grapevine_util::{mutex::lock, warnings::Warnings};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use super::hub_requests::report_reused_dots;
 use crate::context::NodeContext;
 
 const FILE: &str = "confirmed-writes";
@@ -78,11 +79,15 @@ impl UnsentWrites {
         Some(count_writes(&self.store.snapshot(), &progress.writers).saturating_sub(confirmed))
     }
 
-    /// Follows the reports of the hubs. It also tells them of the lost writes that were saved here.
+    /// Follows the reports of the hubs. It also tells them of the lost writes that were saved here,
+    /// and of dots that were used twice.
     async fn run(&self, driver: &Driver) {
         let warnings = Warnings::default();
+        let mut reported = BTreeSet::new();
         loop {
             self.round(driver).await;
+            let found = self.store.reused_dots().entities();
+            report_reused_dots(&driver.calls, &found, &mut reported).await;
             if self.store.identity().is_scoped()
                 && let Err(error) = publish_lost_writes(&self.store).await
                 && warnings.is_due("lost writes")

@@ -48,3 +48,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: Only 9% of the disk of a is free}
+  - name: the alert for dots that were used twice stays until the node restarts
+    interval: 5m
+    input_series:
+      - {series: 'grapevine_alarms_total{instance="a",kind="clashes"}', values: 3x360 0x100}
+    alert_rule_test:
+      - eval_time: 29h
+        alertname: GrapevineDotsUsedTwice
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, kind: clashes}
+            exp_annotations:
+              summary: a found that dots were used twice; `grapevine cluster status` there names the counters and keys that may have lost writes
+      - {eval_time: 32h, alertname: GrapevineDotsUsedTwice, exp_alerts: []}

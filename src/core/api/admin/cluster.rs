@@ -31,6 +31,9 @@ pub struct ClusterStatus {
     /// Up to 1,000 entities that are damaged on this node. Each is its collection, a slash, and its
     /// key. The node fetches them from a peer, or `warnings` says that none has a copy.
     pub damaged: Vec<String>,
+    /// Up to 1,000 entities that may have lost writes, because dots were used twice: on this node,
+    /// or on one of its leaves. Each is its collection, a slash, and its key. A restart clears it.
+    pub reused_dots: Vec<String>,
     /// Counts of events that must never happen.
     pub alarms: Alarms,
     /// The writes that this node stores until a replica can be reached.
@@ -244,7 +247,7 @@ pub struct Alarms {
     pub damaged: u64,
     /// How often a partition differed from a member's copy although both held the same writes.
     pub divergences: u64,
-    /// Cells from members that have the same dot as a stored cell, but different content.
+    /// How often a write had the same dot as another write.
     pub clashes: u64,
 }
 

@@ -60,7 +60,11 @@ enum ExportSource {
 impl ExportSource {
     fn snapshot(&self) -> Arc<Snapshot> {
         match self {
-            Self::Live(store) => store.snapshot(),
+            Self::Live(store) => {
+                let snapshot = store.snapshot();
+                store.reused_dots().note_read(&snapshot, PartitionSet::ALL);
+                snapshot
+            }
             Self::Snapshot(snapshot) => Arc::clone(snapshot),
         }
     }

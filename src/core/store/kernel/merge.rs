@@ -122,7 +122,7 @@ impl WriteBatch<'_> {
 
         if let Some(merged) = merged {
             entity = merged;
-        } else if !self.merge_cells(&mut entity, fence, cells.clone()) {
+        } else if !self.merge_cells(id, &mut entity, fence, cells.clone()) {
             return Ok(false);
         }
 
@@ -216,6 +216,7 @@ impl WriteBatch<'_> {
     /// Merges cells that were written under `fence`. Returns true if they changed the entity.
     fn merge_cells<'c>(
         &mut self,
+        id: &EntityId,
         entity: &mut Entity,
         fence: Option<&Fence>,
         cells: impl Iterator<Item = &'c FieldCell>,
@@ -232,7 +233,7 @@ impl WriteBatch<'_> {
                 }
             }
             for cell in late {
-                changed |= self.merge_cell(entity, cell);
+                changed |= self.merge_cell(id, entity, cell);
             }
         }
         changed
@@ -241,15 +242,17 @@ impl WriteBatch<'_> {
     /// Merges one cell. Returns true if the entity changed.
     ///
     /// Two cells with one dot that differ in more than masked members are a *clash*, which correct
-    /// writers never cause. It is counted, and the greater cell wins, so that all nodes still agree.
-    fn merge_cell(&mut self, entity: &mut Entity, incoming: &FieldCell) -> bool {
+    /// writers never cause. It is reported, and the greater cell wins, so that all nodes agree.
+    fn merge_cell(&mut self, id: &EntityId, entity: &mut Entity, incoming: &FieldCell) -> bool {
         let FieldCell { field, cell } = incoming;
         let Some(stored) = other_version(entity, incoming) else {
             return entity.merge_cell(incoming.clone());
         };
         let [ours, theirs] =
             [stored, cell].map(|cell| entity.erased_cell(field, cell, erase_members));
-        self.clashes += u64::from(ours != theirs);
+        if ours != theirs {
+            self.clashes.insert(id.clone());
+        }
         if ours >= theirs {
             return false;
         }

@@ -49,8 +49,8 @@ pub struct WriteBatch<'a> {
     ops: Vec<Op>,
     /// The origin of the current operation.
     pub(super) origin: CellOrigin,
-    /// The number of received cells that differ from a stored cell with the same dot.
-    pub(crate) clashes: u64,
+    /// The entities with a received or a stored cell whose dot names two different writes.
+    pub(crate) clashes: BTreeSet<EntityId>,
     /// The number of cells that garbage collection deleted.
     pub(crate) collected: GcStats,
     /// The limits of the history of entities.
@@ -109,7 +109,7 @@ impl<'a> WriteBatch<'a> {
             state,
             ops: Vec::new(),
             origin: CellOrigin::Wal,
-            clashes: 0,
+            clashes: BTreeSet::new(),
             collected: GcStats::default(),
             history: HistoryLimits {
                 versions: 0,
@@ -355,13 +355,14 @@ impl<'a> WriteBatch<'a> {
         }
         let undo_length = self.undo.len();
         let mut result = self.try_execute(&op, loaded);
-        // A stolen leaf can give one dot to different keys on two hubs. That must spoil only these
-        // keys, which are in its scope, and not stop the sync of the partition.
-        while let Err(StoreError::TwoEntities { dot, entities }) = &result
-            && LeafId::is_scoped(dot.replica)
-        {
+        while let Err(StoreError::TwoEntities { dot, entities }) = &result {
+            self.clashes.extend(entities.iter().cloned());
+            // A stolen leaf can give one dot to different keys on two hubs. That must spoil only
+            // these keys, which are in its scope, and not stop the sync of the partition.
+            if !LeafId::is_scoped(dot.replica) {
+                break;
+            }
             self.roll_back(undo_length);
-            self.clashes += 1;
             for entity in op.entities.iter_mut().filter(|new| new.id == entities[1]) {
                 entity.cells.retain(|new| new.cell.dot != *dot);
             }

@@ -334,7 +334,7 @@ fn of_two_cells_with_the_same_dot_one_stays() {
         let taken = write_batch.apply(op(Claim::Nothing, entities), Timestamp::MAX);
         taken.expect("the operation can be applied");
     }
-    assert_eq!(write_batch.clashes, 1);
+    assert_eq!(write_batch.clashes.len(), 1);
     let (_, changes) = write_batch.finish(1);
     let mut rows = rows;
     rows.apply(changes.rows);

@@ -49,7 +49,7 @@ impl Node {
         };
         let clock = self.state.clock();
         let clashes = apply_commit(&mut self.rows, &mut self.state, |batch| {
-            batch.apply(op, clock).map(|_| batch.clashes)
+            batch.apply(op, clock).map(|_| batch.clashes.len())
         });
         assert_eq!(clashes, 0);
     }

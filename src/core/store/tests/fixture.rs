@@ -160,7 +160,7 @@ pub(super) fn apply_commit<T>(
 ) -> T {
     let mut write_batch = WriteBatch::new(stored_rows, state.clone(), STORE_HOOKS);
     let result = take(&mut write_batch).expect("rows in memory do not fail");
-    assert_eq!(write_batch.clashes, 0);
+    assert_eq!(write_batch.clashes.len(), 0);
     if write_batch.is_empty() {
         return result;
     }

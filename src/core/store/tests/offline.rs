@@ -301,7 +301,13 @@ async fn a_write_cannot_belong_to_two_entities() -> TestResult {
     assert_eq!(refuses(both).await, Some(true), "in one operation");
     let outcome = store.enqueue(op(kv("k"), 1), Timestamp::MAX).await?;
     assert_eq!(outcome.await??, Outcome::Applied);
-    assert_eq!(refuses(op(twin, 1)).await, Some(true), "in two operations");
+    assert_eq!(
+        refuses(op(twin.clone(), 1)).await,
+        Some(true),
+        "in two operations"
+    );
+    assert_eq!(store.reused_dots().entities(), [kv("k"), twin].into());
+    let clashes = store.stats().clashes;
     // The same dot with another value: the greater cell wins in any order, and the clash is
     // counted.
     for (value, stays) in [(3, 3), (2, 3)] {
@@ -313,7 +319,7 @@ async fn a_write_cannot_belong_to_two_entities() -> TestResult {
             .ok_or("the entity is stored")?;
         assert_eq!(visible_value(&entity), Some(vec![stays]));
     }
-    assert_eq!(store.stats().clashes, 2);
+    assert_eq!(store.stats().clashes, clashes + 2);
     store.close().await;
     Ok(())
 }

@@ -25,7 +25,7 @@ use crate::{
         memtable::Memtable,
         space::{Backlog, Space},
     },
-    maintenance::disk_health::DiskHealth,
+    maintenance::{disk_health::DiskHealth, reused_dots::ReusedDots},
     options::BatchLimits,
     snapshot::{Access, FrozenMemtable},
     stats::{StoreHistograms, StoreStats},
@@ -201,6 +201,7 @@ pub(crate) struct Publication {
     stats: Mutex<StoreStats>,
     pub(crate) histograms: StoreHistograms,
     pub(crate) disk: DiskHealth,
+    pub(crate) reused_dots: ReusedDots,
     /// Their usage changes under the lock of `live`, so it belongs to the published snapshot.
     pub(crate) meters: Mutex<UsageMeters>,
 }
@@ -221,6 +222,7 @@ impl Publication {
             stats: Mutex::default(),
             histograms: StoreHistograms::default(),
             disk: DiskHealth::default(),
+            reused_dots: ReusedDots::default(),
             meters: Mutex::default(),
         }
     }
@@ -461,7 +463,11 @@ impl Publication {
     }
 
     pub(crate) fn set_replica(&self, replica: Option<ReplicaId>) {
-        *self.replica.lock().expect(NOT_POISONED) = replica;
+        let mut current = self.replica.lock().expect(NOT_POISONED);
+        if let Some(new) = replica.filter(|_| replica != *current) {
+            self.reused_dots.follow(new, &self.snapshot());
+        }
+        *current = replica;
     }
 
     /// Returns the reason why writes are refused now, if they are.

@@ -173,14 +173,8 @@ impl Writer {
             }
         }
         self.publication.stats().steps += decided.writes.len() as u64;
-        let clashes = batch.clashes;
-        if clashes > 0 {
-            self.publication.stats().clashes += clashes;
-            tracing::error!(
-                clashes,
-                "a peer sent cells that differ from stored cells with the same dot"
-            );
-        }
+        let clashes = std::mem::take(&mut batch.clashes);
+        self.publication.reused_dots.report(clashes);
         decided
     }
 

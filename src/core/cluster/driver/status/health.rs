@@ -13,7 +13,7 @@ pub struct Alarms {
     pub damaged: u64,
     /// How often a partition differed from a member's copy although both held the same writes.
     pub divergences: u64,
-    /// Cells from members that have the same dot as a stored cell, but another content.
+    /// How often a write had the same dot as another write.
     pub clashes: u64,
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{Op, Outcome};
+use grapevine_model::{Claim, Op, Outcome};
 use grapevine_store::StoreError;
 use grapevine_sync::engine::{Event, Ticket};
 use grapevine_telemetry::traces::ApplySpans;
@@ -39,6 +39,20 @@ pub(crate) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> mpsc:
     sender
 }
 
+/// Checks the vector of a peer before `op` joins it with ours.
+fn check_for_reused_dots(shared: &Shared, op: &Op) {
+    let store = &shared.store;
+    if let Claim::Absorb { vector, .. } = &op.claim
+        && let Err(error) = store
+            .reused_dots()
+            .check_peer(&store.snapshot(), op.partition, vector)
+    {
+        shared.warn(&format!(
+            "cannot list the writes whose dots were used twice: {error}"
+        ));
+    }
+}
+
 /// The operations that arrive during a commit wait for its end, and then share the next one.
 async fn run(
     shared: Arc<Shared>,
@@ -49,6 +63,7 @@ async fn run(
     while queue.recv_many(&mut ops, MAX_COMMITTING_OPS).await > 0 {
         let mut commits = Vec::with_capacity(ops.len());
         for pending in ops.drain(..) {
+            check_for_reused_dots(&shared, &pending.op);
             let spans = ApplySpans::begin(&pending.op);
             let queued = shared.store.enqueue(pending.op, pending.announced).await;
             commits.push((pending.ticket, queued, pending.memory, spans));

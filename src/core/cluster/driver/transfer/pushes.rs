@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{Dot, ReplicaId, Timestamp};
 use grapevine_model::CommitRecord;
 
 use crate::{
@@ -38,6 +38,10 @@ impl EventLoop {
 
     /// Sends records to several peers. Encodes them only once.
     fn push_records(&self, replicas: &[ReplicaId], clock: Timestamp, records: &[&CommitRecord]) {
+        let last =
+            |record: &&CommitRecord| (record.partition, Dot::new(record.replica, record.upto));
+        let reused_dots = self.shared.store.reused_dots();
+        reused_dots.note_pushed(records.iter().map(last));
         let mut frames = Vec::new();
         if let Err(error) = push_frames(clock, records, &mut frames) {
             self.shared.warn(&format!("cannot send a push: {error}"));

@@ -84,6 +84,14 @@ fn read_page(shared: &Shared, request: &Request) -> anyhow::Result<Frame> {
     let snapshot = &*shared.store.snapshot();
     let partition = request.partition();
     snapshot.require_present(partition)?;
+    let reused_dots = shared.store.reused_dots();
+    // The base for a scoped leaf also covers the writes that the leaf does not get.
+    if let Request::Page(pull) = request
+        && pull.filter.is_none()
+    {
+        reused_dots.check_peer(snapshot, partition, &pull.base)?;
+    }
+    reused_dots.note_read(snapshot, partition.into());
     let clock = snapshot.state().clock();
     let stored = (partition, &**snapshot.state().partition(partition));
     let scope = request.filter().map(|filter| &*filter.scope);

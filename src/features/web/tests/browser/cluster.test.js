@@ -39,23 +39,24 @@ after(async () => {
 /**
  * Opens the Cluster view.
  * @param {import("node:test").TestContext} t
- * @param {{ url?: string, width?: number, change?: (members: Member[]) => Member[] }} [options]
- *   `change` replaces the members in each response, for clusters that are too costly to start.
+ * @param {{ url?: string, width?: number, change?: (members: Member[]) => Member[], more?: object }} [options]
+ *   `change` replaces the members in each response, for clusters that are too costly to start. `more` replaces
+ *   other properties.
  */
-async function open(t, { url = cluster.nodes[0].url, width, change } = {}) {
+async function open(t, { url = cluster.nodes[0].url, width, change, more } = {}) {
   const { page, context, errors } = await visit(browser, `${url}/healthz`, {
     token: admin.token,
     width,
     serviceWorkers: "block",
   });
   t.after(() => context.close());
-  if (change) {
+  if (change || more) {
     const real = await fetch(`${cluster.nodes[0].url}/v1/cluster`, { headers: { Authorization: `Bearer ${admin.token}` } });
     const status = await real.json();
     // The client accepts only responses that have this header.
     const headers = { "Grapevine-Api": String(real.headers.get("Grapevine-Api")) };
     await page.route("**/v1/cluster", (route) =>
-      route.fulfill({ headers, json: { ...status, members: change(status.members) } }),
+      route.fulfill({ headers, json: { ...status, members: change?.(status.members) ?? status.members, ...more } }),
     );
   }
   await page.goto(`${url}/#/cluster`);
@@ -148,6 +149,14 @@ test("of 1,000 leaves, those with problems come first, and a refresh does not di
   await showsLeaves(page, ["Shop-0742"]);
   await page.keyboard.type("x");
   await page.getByText("No leaf has such a name.").waitFor();
+  assert.deepEqual(errors, []);
+});
+
+test("after dots were used twice, the view names the counters and does not call the data the same", async (t) => {
+  const { page, errors } = await open(t, { more: { reused_dots: ["counters/visits"] } });
+  await page.getByText("Some writes may be lost.").waitFor();
+  await page.getByText("counters/visits may have lost writes.").waitFor();
+  assert.equal(await page.getByText("the same", { exact: true }).count(), 0);
   assert.deepEqual(errors, []);
 });
 

@@ -27,7 +27,12 @@ export default function ClusterView() {
   const hubs = members.filter(({ leaf }) => !leaf);
   const leaves = members.filter(({ leaf }) => leaf);
   const inTransit = members.some(({ agrees }) => !agrees) && t.cluster.inTransit;
-  const trouble = (away && t.cluster.away(away)) || (sharding && shardingTrouble(sharding)) || (late && t.cluster.late(late));
+  const mayLackWrites = data.reused_dots.length > 0;
+  const trouble =
+    (away && t.cluster.away(away)) ||
+    (sharding && shardingTrouble(sharding)) ||
+    (mayLackWrites && t.cluster.reusedDots) ||
+    (late && t.cluster.late(late));
   const state = trouble || inTransit || (sharding ? t.layout.agree : t.cluster.agree(members.length));
   const forget = async (/** @type {Member} */ member) => {
     const question = t.cluster.confirmForget(member.name);
@@ -37,6 +42,7 @@ export default function ClusterView() {
   };
   const table = {
     dataLabel: sharding ? t.layout.shared : t.cluster.data,
+    sameText: mayLackWrites ? t.cluster.mayLackWrites : t.cluster.same,
     forget: (/** @type {Member} */ member) => run(() => forget(member)),
     lockOut: invitationObstacle(data) ? undefined : (/** @type {Member} */ member) => run(() => lockOut(member.name)),
   };
@@ -93,9 +99,10 @@ function diskFault(name, condition) {
 }
 
 /** @param {{ status: ClusterStatus }} properties */
-function Problems({ status: { node, members, sharding, refused, warnings, namesakes, alarms } }) {
+function Problems({ status: { node, members, sharding, refused, warnings, namesakes, alarms, reused_dots } }) {
   const problems = [
     ...warnings,
+    ...reused_dots.map(t.cluster.mayHaveLostWrites),
     sharding?.unreachable && t.layout.unreachable(sharding.unreachable),
     sharding?.under_replicated && t.layout.underReplicated(sharding.under_replicated),
     node.unmet,
@@ -105,7 +112,6 @@ function Problems({ status: { node, members, sharding, refused, warnings, namesa
     ...namesakes.map(({ name }) => t.cluster.namesakes(name)),
     alarms.damaged > 0 && t.cluster.damaged(alarms.damaged),
     alarms.divergences > 0 && t.cluster.divergences(alarms.divergences),
-    alarms.clashes > 0 && t.cluster.clashes(alarms.clashes),
     ...refused.map(({ name, address, reason }) => `${t.cluster.refused}: ${name ? `${name} (${address})` : address}: ${reason}`),
   ].filter(Boolean);
   if (problems.length === 0) return null;

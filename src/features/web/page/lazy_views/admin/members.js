@@ -12,6 +12,7 @@ import { texts } from "./invitations.js";
  * @typedef {object} TableProperties
  * @property {Member[]} members
  * @property {string} dataLabel The header of the column that compares the data.
+ * @property {string} sameText What that column says of a member with the same data.
  * @property {(member: Member) => void} forget
  * @property {(member: Member) => void} [lockOut] Undefined if this person cannot lock out a leaf on this node.
  */
@@ -92,7 +93,7 @@ export function Leaves({ members, ...rest }) {
 }
 
 /** @param {TableProperties & { label: string }} properties */
-function Table({ label, members, dataLabel, forget, lockOut }) {
+function Table({ label, members, dataLabel, sameText, forget, lockOut }) {
   return html`<div class="scroll-x" tabindex="0" role="region" aria-label=${label}>
     <table class="members">
       <thead>
@@ -109,7 +110,7 @@ function Table({ label, members, dataLabel, forget, lockOut }) {
         </tr>
       </thead>
       <tbody>
-        ${members.map((member) => html`<${Row} key=${member.replica} ...${{ member, dataLabel, forget, lockOut }} />`)}
+        ${members.map((member) => html`<${Row} key=${member.replica} ...${{ member, dataLabel, sameText, forget, lockOut }} />`)}
       </tbody>
     </table>
   </div>`;
@@ -124,7 +125,7 @@ function urlOf({ leaf, http }) {
 }
 
 /** @param {Omit<TableProperties, "members"> & { member: Member }} properties */
-function Row({ member, dataLabel, forget, lockOut }) {
+function Row({ member, dataLabel, sameText, forget, lockOut }) {
   const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
   const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled, behind_ms } = member;
   const isHere = route === "local";
@@ -136,7 +137,7 @@ function Row({ member, dataLabel, forget, lockOut }) {
   );
   const backlog = behind_ms ? t.cluster.behind(formatDuration(behind_ms)) : t.cluster.syncing;
   // A leaf always agrees with itself, also with unsent writes. Only the row of its hub says whether it is in sync.
-  const data = agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? backlog : "–";
+  const data = agrees ? sameText : stalled ? t.cluster.stalled : alive ? backlog : "–";
   const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
   const way = route !== "local" && route !== "unreachable" && ways[route];
   const left = !agrees && !!remaining_ms && t.cluster.left(formatDuration(remaining_ms));
