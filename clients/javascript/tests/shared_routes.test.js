@@ -143,6 +143,7 @@ for (const layout of [[], ["--replication-factor=2"]])
         `a/b/${name}/1`,
         `1/${FILE}/000000`,
         `~files/${name}/000000`,
+        `cards/${name}/${FILE}/000000`,
       ].map((key) => board + key);
       const before = await dump();
       for (const key of others) {
@@ -167,6 +168,46 @@ for (const layout of [[], ["--replication-factor=2"]])
         merge.results.map(({ status }) => status === "rejected"),
         expected,
       );
+    });
+
+    test("the role own leaves the files of the owner's record `<kind>/<sub>` as they are", async (t) => {
+      const { ann, writer, guard, writable } = await boards(t, "own");
+      const [part, ownPart] = [writable, `${writable}1/`].map((record) => `${record}${FILE}/000000`);
+      await ann.request("PUT", `/v1/kv/${part}`, "grade");
+      await site.cluster.heal();
+      assert.equal((await writer.request("DELETE", `/v1/kv/${part}`)).status, 403);
+      const writes = [
+        { collection: "kv", key: ownPart, op: "put", text: "photo" },
+        { collection: "sets", key: `${writable}tags`, op: "patch", patch: { add: ["new"] } },
+        { collection: "maps", key: `${writable}~`, op: "patch", patch: { text: "new" } },
+        { collection: "kv", key: part, op: "delete" },
+      ];
+      const batch = async (...list) =>
+        (await writer.request("POST", "/v1/batch", { writes: list })).json().results.map(({ status }) => status);
+      const statuses = await batch(...writes);
+      assert.deepEqual([statuses.pop(), statuses.filter((status) => status >= 300)], [403, []]);
+      const edits = writes.slice(1).map((write) => ({ ...write, id: uuid(), at: Date.now() }));
+      const { results } = (await writer.request("POST", "/v1/merge", { now: Date.now(), edits })).json();
+      assert.deepEqual(
+        results.map(({ status }) => status === "rejected"),
+        [false, false, true],
+      );
+      await site.cluster.heal();
+      assert.equal((await writer.request("GET", `/v1/kv/${part}`)).text, '"grade"');
+
+      // The owner's quota pays for the writes beside a refused one.
+      const setQuota = (bytes) =>
+        site.admin().request("PUT", "/v1/admin/users/quota", { json: { prefix: `users/${ann.name}/`, bytes } });
+      await setQuota(100_000);
+      await site.cluster.heal();
+      const large = { collection: "kv", key: `${writable}large`, op: "put", text: "x".repeat(70_000) };
+      const [alone] = await batch(large);
+      assert(alone >= 400);
+      assert.deepEqual(await batch(large, writes[3]), [alone, 403]);
+
+      await site.admin().maps.patch(guard, { members: { [writer.member]: "write" } });
+      await site.cluster.heal();
+      assert.equal((await writer.request("DELETE", `/v1/kv/${part}`)).status, 204);
     });
 
     test("the role own settles the conflicts of its records, and attaches files that all members read", async (t) => {

@@ -177,39 +177,67 @@ pub struct SharedFolder {
 }
 
 impl SharedFolder {
-    /// Returns the rights of the member `subject`. A right is a prefix, so [`MemberRole::Own`] gets
-    /// one for each subfolder of theirs that `keys` name.
+    /// Returns the rights of the member `subject`, for a request that names `keys`.
     #[must_use]
     pub fn rights(&self, role: MemberRole, subject: &str, keys: &[&str]) -> Vec<Right> {
-        let writable: BTreeSet<&str> = match role {
+        let writable = match role {
             MemberRole::Read => BTreeSet::new(),
-            MemberRole::Own => {
-                let subfolders = keys.iter().filter_map(|key| self.subfolder(subject, key));
-                subfolders.collect()
-            }
-            MemberRole::Write => [self.prefix.as_str()].into(),
+            MemberRole::Own => self.own_limits(subject, keys),
+            MemberRole::Write => self.limits_under(&self.prefix).collect(),
         };
-        let writable = writable.into_iter().map(|prefix| (Role::Write, prefix));
-        let prefixes = writable.chain([(Role::Read, self.prefix.as_str())]);
-        let rights = prefixes.flat_map(|(role, prefix)| {
-            self.collections.iter().map(move |&collection| Right {
-                role,
-                limit: Limit::prefix(collection, prefix.to_owned()),
-            })
-        });
-        rights.collect()
+        let writable = writable.into_iter().map(|limit| (Role::Write, limit));
+        let readable = self.limits_under(&self.prefix);
+        let rights = writable.chain(readable.map(|limit| (Role::Read, limit)));
+        rights.map(|(role, limit)| Right { role, limit }).collect()
     }
 
-    /// Returns the start of `key`, if that is `<folder>/<kind>/<subject>/`.
+    /// Returns true if the role `own` lets the member `subject` write `key`. It must lie under
+    /// `<folder>/<kind>/<subject>/`, but not among the files of the record `<kind>/<subject>`.
     #[must_use]
-    pub fn subfolder<'a>(&self, subject: &str, key: &'a str) -> Option<&'a str> {
+    pub fn is_own(&self, subject: &str, key: &str) -> bool {
+        self.split_subfolder(subject, key)
+            .is_some_and(|(_, rest)| !is_in_files(rest))
+    }
+
+    /// Returns ranges with all of `keys` that [`Self::is_own`] allows, and none of the others.
+    fn own_limits(&self, subject: &str, keys: &[&str]) -> BTreeSet<Limit> {
+        let split = |key| self.split_subfolder(subject, key);
+        let inside: Vec<_> = keys.iter().copied().filter_map(split).collect();
+        // One right for a whole subfolder keeps the checks of a large request cheap.
+        if !inside.iter().any(|(_, rest)| is_in_files(rest)) {
+            let subfolders = inside.iter().map(|(subfolder, _)| *subfolder);
+            return subfolders
+                .flat_map(|subfolder| self.limits_under(subfolder))
+                .collect();
+        }
+        // A right cannot leave out a part of its prefix, so each key gets its own.
+        let own = keys.iter().filter(|key| self.is_own(subject, key));
+        own.flat_map(|key| {
+            let collections = self.collections.iter();
+            collections.map(move |collection| Limit::key(*collection, key))
+        })
+        .collect()
+    }
+
+    fn limits_under(&self, prefix: &str) -> impl Iterator<Item = Limit> {
+        let collections = self.collections.iter();
+        collections.map(move |collection| Limit::prefix(*collection, prefix.to_owned()))
+    }
+
+    /// Splits `key` after its start, if that is `<folder>/<kind>/<subject>/`.
+    fn split_subfolder<'a>(&self, subject: &str, key: &'a str) -> Option<(&'a str, &'a str)> {
         let (kind, rest) = key.strip_prefix(&self.prefix)?.split_once('/')?;
         let (name, rest) = rest.split_once('/')?;
         // Those would be the files of the guard, and of the record `<folder>/<kind>`.
         let is_name = |segment: &str| !segment.is_empty() && segment != FILES_SEGMENT;
         let is_own = is_name(kind) && is_name(name) && name == escape(subject);
-        key.strip_suffix(rest).filter(|_| is_own)
+        is_own.then_some((key.strip_suffix(rest)?, rest))
     }
+}
+
+/// Returns true if `rest` follows the key of a record and a slash in the keys of its files.
+fn is_in_files(rest: &str) -> bool {
+    rest.split('/').next() == Some(FILES_SEGMENT)
 }
 
 /// The role of a member in a folder. Each role includes the ones before it.
@@ -217,7 +245,7 @@ impl SharedFolder {
 pub enum MemberRole {
     /// May read the folder.
     Read,
-    /// May also write in the member's own subfolders: see [`SharedFolder::subfolder`].
+    /// May also write in the member's own subfolders: see [`SharedFolder::is_own`].
     Own,
     /// May write the whole folder.
     Write,

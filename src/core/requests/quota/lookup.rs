@@ -133,13 +133,12 @@ impl PrefixSearch<'_> {
         *self.prefixes.entry(prefix).or_default() |= is_member;
     }
 
-    /// Returns the prefix of the owner, if a right is exactly a shared folder, or a subfolder of
-    /// the role `own`. A replica gets the rights of a forwarded request as one list, so only this
-    /// shape tells that it is a share.
+    /// Returns the prefix of the owner, if a right is exactly a shared folder, or lies in a
+    /// subfolder of the role `own`. A replica gets the rights of a forwarded request as one list,
+    /// so only this shape tells that it is a share.
     fn owner_of(&self, limit: &Limit) -> Option<String> {
         let folder = self.folders?.folder_of(&limit.prefix)?;
-        let subfolder = folder.subfolder(self.subject, &limit.prefix);
-        let is_share = subfolder.unwrap_or(&folder.prefix) == limit.prefix;
+        let is_share = limit.prefix == folder.prefix || folder.is_own(self.subject, &limit.prefix);
         is_share.then_some(folder.owner_prefix)
     }
 }

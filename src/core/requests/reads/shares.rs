@@ -68,10 +68,9 @@ impl Reads {
 
 /// Returns the lowest role with which the member `subject` can use `role` on `keys` of `folder`.
 fn needed_role(folder: &SharedFolder, role: Role, subject: &str, keys: &[&str]) -> MemberRole {
-    let is_own = |key: &&str| folder.subfolder(subject, key).is_some();
     if role <= Role::Read {
         MemberRole::Read
-    } else if keys.iter().all(is_own) {
+    } else if keys.iter().all(|key| folder.is_own(subject, key)) {
         MemberRole::Own
     } else {
         MemberRole::Write
