@@ -238,6 +238,11 @@ export class Link {
     if (state === "partitioned") for (const socket of this.#sockets) socket.destroy();
   }
 
+  /** The open connections carry nothing any more, and neither side is told, as after a restart of a NAT router. */
+  dropConnections() {
+    for (const socket of this.#sockets) socket.removeAllListeners("data");
+  }
+
   close() {
     this.set("partitioned");
     this.#server.close();

@@ -28,7 +28,7 @@ use rustls::{
     client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
-    server::{ClientHello, ParsedCertificate, ResolvesServerCert},
+    server::{Acceptor, ClientHello, ParsedCertificate, ResolvesServerCert},
     sign::CertifiedKey,
     version::{TLS12, TLS13},
 };
@@ -36,7 +36,7 @@ use tokio::{
     net::TcpStream,
     time::{Instant, sleep, timeout_at},
 };
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::either::Either;
 
 use super::validity::Validity;
@@ -48,8 +48,8 @@ const POLL_PERIOD: Duration = Duration::from_secs(2);
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum size of each file in bytes.
 const MAX_FILE_BYTES: u64 = 1_024 * 1_024;
-/// The protocols that are offered to clients that ask for one, the preferred one first.
-const PROTOCOLS: [&[u8]; 2] = [HTTP_2, b"http/1.1"];
+/// HTTP/1.1 in the TLS handshake (RFC 7301, section 6).
+const HTTP_1: &[u8] = b"http/1.1";
 /// HTTP/2 in the TLS handshake (RFC 9113, section 3.2).
 const HTTP_2: &[u8] = b"h2";
 /// The first byte of a TLS handshake. No request of another protocol begins with it.
@@ -94,7 +94,10 @@ struct Files {
 pub struct Tls {
     cert: PathBuf,
     key: PathBuf,
-    acceptor: TlsAcceptor,
+    /// The configuration for clients that prefer HTTP/2.
+    http2: Arc<ServerConfig>,
+    /// The same for all other clients.
+    http1: Arc<ServerConfig>,
     certificate: Arc<Certificate>,
     /// The content of the files when they were last read.
     seen: Mutex<Files>,
@@ -147,12 +150,17 @@ impl Tls {
             .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(TlsError::Unusable)?
             .with_no_client_auth();
-        let mut config = config.with_cert_resolver(certificate.clone());
-        config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+        let config = config.with_cert_resolver(certificate.clone());
+        let offering = |protocol: &[u8]| {
+            let mut config = config.clone();
+            config.alpn_protocols = vec![protocol.to_vec()];
+            Arc::new(config)
+        };
         Ok(Self {
             cert: cert.to_owned(),
             key: key.to_owned(),
-            acceptor: TlsAcceptor::from(Arc::new(config)),
+            http2: offering(HTTP_2),
+            http1: offering(HTTP_1),
             certificate,
             seen: Mutex::new(files),
             pending: Mutex::default(),
@@ -184,8 +192,22 @@ impl Tls {
         if first[0] != HANDSHAKE {
             return Ok(Either::Right(stream));
         }
-        let handshake = timeout_at(deadline, self.acceptor.accept(stream)).await?;
+        let handshake = timeout_at(deadline, self.handshake(stream)).await?;
         handshake.map(Either::Left).map_err(failed_handshake)
+    }
+
+    /// Agrees on the protocol that the client prefers, where `rustls` would take the server's.
+    ///
+    /// Browsers prefer HTTP/2. Node prefers HTTP/1.1, and needs it: with HTTP/2, it keeps sending
+    /// its requests into a connection that the network has dropped, for two minutes.
+    async fn handshake(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let config = if prefers_http2(&start.client_hello()) {
+            &self.http2
+        } else {
+            &self.http1
+        };
+        start.into_stream(Arc::clone(config)).await
     }
 
     /// Reads the files again every few seconds, for ever.
@@ -251,9 +273,15 @@ impl Tls {
             return Ok(None);
         }
         *seen = content;
-        let provider = self.acceptor.config().crypto_provider();
+        let provider = self.http1.crypto_provider();
         files?.chain(&self.cert, &self.key, provider).map(Some)
     }
+}
+
+/// A client lists its protocols in descending order of preference (RFC 7301, section 3.1).
+fn prefers_http2(hello: &ClientHello<'_>) -> bool {
+    let mut offered = hello.alpn().into_iter().flatten();
+    offered.find(|protocol| [HTTP_1, HTTP_2].contains(protocol)) == Some(HTTP_2)
 }
 
 /// Returns true if the client chose HTTP/2.

@@ -222,6 +222,26 @@ async fn tls_1_2_and_1_3_are_accepted_and_nothing_older() {
     assert_eq!(response.get(5), Some(&2));
 }
 
+#[tokio::test]
+async fn a_client_gets_the_protocol_that_it_prefers() {
+    let authority = Authority::new("ours");
+    let served = TlsNode::by(&authority).await;
+    for (offered, expected) in [
+        ("h2,http/1.1", "h2"),
+        ("http/1.1,h2", "http/1.1"),
+        ("h3,h2,http/1.1", "h2"),
+        ("http/1.0,http/1.1", "http/1.1"),
+    ] {
+        for version in [&TLS12, &TLS13] {
+            let protocols = offered.split(',').map(Vec::from).collect();
+            let stream = connect(served.node.http_addr(), &authority, &[version], protocols).await;
+            let stream = stream.expect("the handshake succeeds");
+            let chosen = stream.get_ref().1.alpn_protocol();
+            assert_eq!(chosen, Some(expected.as_bytes()), "{offered}");
+        }
+    }
+}
+
 /// A browser opens at most six connections to a node with HTTP/1.1, which as many tabs with a live
 /// stream would use up.
 #[tokio::test]
