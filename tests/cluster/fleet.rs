@@ -8,5 +8,6 @@ mod leaf_data;
 mod leaf_link;
 mod many_hubs;
 mod registry;
+mod returning;
 mod ship;
 mod uplink;

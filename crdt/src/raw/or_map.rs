@@ -14,6 +14,7 @@
 //! | attribute `/path-` | a mask: the stored objects in which this member is cancelled |
 //! | attribute `lifetimes` | the deadlines that were changed |
 //! | attribute `corrections` | what the slots of a counter have too much |
+//! | attribute `deadline` | the deadline of a counter that has only cancelled external counts |
 //! | attribute `-`, then a dot | what an offline edit cancels that had not arrived |
 //!
 //! An object that replaces another is one value, which this module does not look into. Later edits
@@ -86,5 +87,6 @@ pub use shared_lifetimes::SharedLifetimes;
 pub(crate) use slot::Slot;
 pub(crate) use summary::{Chunk, ChunkSummary, MapSummary, MaskCandidates};
 pub(crate) use version_index::VersionIndex;
+pub(crate) use view::StoredSlot;
 pub use view::{LiveField, OrMapView};
 pub use write::OrMapWrite;

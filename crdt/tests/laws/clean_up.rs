@@ -1,7 +1,7 @@
 //! The expiry index skips an entity that needs no clean-up, so that shortcut must miss nothing.
 
 use grapevine_crdt::raw::{
-    Deadline, Dot, Entity, FieldCell, OrMapView, PnCounterView, Timestamp, VersionVector,
+    Deadline, Dot, Entity, FieldCell, OrMapView, Origin, PnCounterView, Timestamp, VersionVector,
 };
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ fn check(entity: &Entity) {
     assert!(OrMapView::new(entity).clean_up_times().is_empty());
     let counter = PnCounterView::new(entity, 0);
     assert!(counter.clean_up_times().is_empty());
-    assert_eq!(counter.deleted_tallies().next(), None);
+    assert_eq!(counter.tallies_deadline(), None);
 }
 
 /// Returns the cells of one `kind` of write to a map or a counter.
@@ -42,8 +42,38 @@ fn write(entity: &Entity, kind: u8, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
         _ => {
             let dots = entity.last_dots();
             let stable: VersionVector = dots.iter().map(|dot| (dot.replica, dot.seq)).collect();
-            map.clean_up(&stable, now_ms, dot, time)
+            map.clean_up(&stable, &[].into(), now_ms, dot, time)
         }
+    }
+}
+
+#[test]
+fn a_clean_up_keeps_what_a_returning_replica_needs_and_nothing_of_the_others() {
+    let (shop, office) = (1, 2);
+    let at = Timestamp::from_unix_ms;
+    let clean_up = |entity: &mut Entity, seq| {
+        let dots = entity.last_dots();
+        let stable: VersionVector = dots.iter().map(|dot| (dot.replica, dot.seq)).collect();
+        let returning = [Origin::from(dot(shop, 1).replica)].into();
+        let map = OrMapView::new(entity);
+        let cells = map.clean_up(&stable, &returning, 50, dot(office, seq), at(50));
+        entity.merge_under(None, cells)
+    };
+    // The office deletes the number, or lets it expire. The late increment expires with it.
+    for (kind, expected) in [(6, Some(1)), (4, None)] {
+        let mut entity = Entity::default();
+        entity.merge_under(None, write(&entity, 1, dot(shop, 1), 1));
+        let mut in_shop = entity.clone();
+        in_shop.merge_under(None, write(&in_shop, 1, dot(shop, 2), 2));
+        entity.merge_under(None, write(&entity, 1, dot(office, 1), 2));
+        entity.merge_under(None, write(&entity, kind, dot(office, 2), 3));
+        assert!(clean_up(&mut entity, 3));
+        assert!(!clean_up(&mut entity, 4), "nothing is left to do");
+        let of_office = Origin::from(dot(office, 1).replica);
+        assert!(!OrMapView::new(&entity).has_counts_of(|owner| owner == of_office));
+        entity.merge(&in_shop);
+        let number = OrMapView::new(&entity).get("", 50);
+        assert_eq!(number.map(|number| number.sum), expected);
     }
 }
 

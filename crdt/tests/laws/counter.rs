@@ -39,7 +39,7 @@ proptest! {
     }
 
     #[test]
-    fn whoever_resets_reads_zero_and_a_deleted_counter_is_collected(steps in counter_steps()) {
+    fn whoever_resets_reads_zero_and_a_deleted_counter_leaves_only_external_counts(steps in counter_steps()) {
         for replica in World::run(&steps, |_, _| ()).replicas {
             let mut node = Node::new(255);
             node.entity = replica.entities[COUNTER].clone();
@@ -48,8 +48,10 @@ proptest! {
             prop_assert_eq!((node.value(), node.counter().exists()), (0, existed));
             node.delete();
             prop_assert!(!node.counter().exists());
+            let tallies = node.counter().tallies().count();
             node.collect(u64::MAX);
-            prop_assert_eq!(node.entity, Entity::default());
+            prop_assert_eq!(node.counter().tallies().count(), tallies);
+            prop_assert_eq!(node.entity == Entity::default(), tallies == 0);
         }
     }
 
@@ -156,7 +158,10 @@ impl Node {
     fn collect(&mut self, forgotten_ms: u64) {
         let all = (0..=255).map(|id| dot(id, u64::MAX));
         let all: VersionVector = all.map(|dot| (dot.replica, dot.seq)).collect();
-        while self.write(|counter, dot, time| counter.clean_up(&all, forgotten_ms, dot, time)) {}
+        while self
+            .write(|counter, dot, time| counter.clean_up(&all, &[].into(), forgotten_ms, dot, time))
+        {
+        }
         self.entity.collect(&all);
     }
 }
@@ -239,7 +244,7 @@ fn a_repeated_external_count_does_not_count_while_its_end_is_remembered() {
         } else {
             here.delete();
         }
-        here.collect(1);
+        here.collect(0);
         here.entity.merge(&there.entity);
         assert_eq!(here.tell("kiosk", 3), Ok(false));
         assert!(!here.counter().exists());
@@ -255,7 +260,42 @@ fn a_repeated_external_count_does_not_count_while_its_end_is_remembered() {
 }
 
 #[test]
-fn live_and_deleted_external_counts_each_have_a_limit() {
+fn a_deleted_external_count_stays_until_the_deadline_of_its_counter_is_forgotten() {
+    for (deadline, is_deleted) in [
+        (Deadline::Never, true),
+        (Deadline::At(50), true),
+        (Deadline::At(50), false),
+    ] {
+        let mut node = Node::new(1);
+        assert_eq!(node.tell("kiosk", 4_711), Ok(true));
+        node.write(|counter, dot, time| counter.expire(deadline, dot, time));
+        if is_deleted {
+            node.delete();
+        }
+        node.writes = 100;
+        node.collect(50);
+        assert_eq!(node.tell("kiosk", 4_711), Ok(false), "{deadline:?}");
+        node.collect(51);
+        assert_eq!(node.entity.is_empty(), deadline != Deadline::Never);
+    }
+}
+
+#[test]
+fn a_counter_that_is_used_again_loses_its_earlier_deadline() {
+    let mut node = Node::new(1);
+    assert_eq!(node.tell("kiosk", 4_711), Ok(true));
+    node.write(|counter, dot, time| counter.expire(Deadline::At(50), dot, time));
+    node.delete();
+    node.add(1);
+    node.writes = 100;
+    node.collect(u64::MAX);
+    node.delete();
+    node.collect(u64::MAX);
+    assert_eq!((node.tell("kiosk", 4_712), node.value()), (Ok(true), 1));
+}
+
+#[test]
+fn live_external_counts_have_a_limit_and_of_deleted_ones_the_oldest_go() {
     let mut node = Node::new(1);
     for round in 0..MAX_DELETED_TALLIES / MAX_TALLIES {
         for number in 1..MAX_TALLIES {
@@ -269,10 +309,13 @@ fn live_and_deleted_external_counts_each_have_a_limit() {
         assert_eq!(node.tell(other, 6), Err(CounterError::TooManyTallies));
         node.delete();
     }
-    assert_eq!(
-        node.tell("one more", 1),
-        Err(CounterError::TooManyDeletedTallies)
-    );
-    assert_eq!(node.tell("last 0", 5), Ok(false));
     assert_eq!((node.tell("last 0", 7), node.value()), (Ok(true), 2));
+    node.delete();
+    assert_eq!((node.tell("one more", 1), node.value()), (Ok(true), 1));
+    let counter = node.counter();
+    assert_eq!(counter.tallies().count(), MAX_DELETED_TALLIES);
+    let oldest = counter
+        .tallies()
+        .filter(|tally| tally.writer.starts_with("0 "));
+    assert_eq!(oldest.count(), MAX_TALLIES - 2);
 }

@@ -348,7 +348,7 @@ impl Replica {
             UserAction::Remove(_) => map.remove(dot),
             UserAction::Add(by) => add(i128::from(*by)),
             UserAction::Take(by) => add(-i128::from(*by)),
-            UserAction::CleanUp => counter.clean_up(stable, 0, dot, time),
+            UserAction::CleanUp => counter.clean_up(stable, &[].into(), 0, dot, time),
             UserAction::Tell(writer, count) => counter
                 .raise_tally(WRITERS[*writer], *count, dot, time)
                 .expect("few writers"),

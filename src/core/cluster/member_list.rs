@@ -36,7 +36,7 @@ pub use self::{
 };
 use self::{
     absence::absent_members,
-    eviction::{evicted, eviction_cell, evictions_of},
+    eviction::{EPHEMERAL, evicted, eviction_cell, evictions_of},
     member::{bytes_of, field},
 };
 use super::losses;
@@ -274,6 +274,12 @@ impl MemberList {
                 evictions.find_map(|(_, value)| Some(Absence::decode(value?)?.member))
             };
             let member = Member::read(edit.entity).or_else(absent);
+            let is_ephemeral = member.as_ref().is_some_and(|member| member.ephemeral);
+            let value = if is_ephemeral {
+                EPHEMERAL.to_vec()
+            } else {
+                value
+            };
             let store = member.map_or(Uuid::nil(), |member| member.store_id);
             if store != by && !store.is_nil() {
                 cells.push(eviction_cell(edit, store, by, value));

@@ -22,6 +22,7 @@ mod join;
 mod joining_hubs;
 mod late_joins;
 mod node_token;
+mod returning;
 mod scopes;
 mod snapshot;
 mod writes;

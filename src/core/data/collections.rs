@@ -7,8 +7,10 @@ pub(crate) mod maps;
 pub(crate) mod sets;
 pub(crate) mod topics;
 
+use std::collections::BTreeSet;
+
 use grapevine_api::{EditBody, WriteBody};
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView, OrMapView, VersionVector};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView, OrMapView, Origin, VersionVector};
 use grapevine_model::{Collection, EntityId, IdempotencyKey, offline_edit::MAX_EDIT_MARKER_BYTES};
 use grapevine_store::{Edit, Snapshot};
 use uuid::Uuid;
@@ -95,15 +97,17 @@ pub trait CollectionType: Sync {
     }
 
     /// Returns the cells that remove what had expired at `cutoff_ms`. All members have the writes
-    /// in `stable`. Offline clients can still edit data that was deleted after `forgotten_ms`.
+    /// in `stable`. The evicted replicas in `returning` can still bring counts. Offline clients can
+    /// still edit data that was deleted after `forgotten_ms`.
     fn clean_up(
         &self,
         edit: &Edit<'_>,
         stable: &VersionVector,
+        returning: &BTreeSet<Origin>,
         cutoff_ms: u64,
         _forgotten_ms: u64,
     ) -> Vec<FieldCell> {
-        OrMapView::new(edit.entity).clean_up(stable, cutoff_ms, edit.dot, edit.time)
+        OrMapView::new(edit.entity).clean_up(stable, returning, cutoff_ms, edit.dot, edit.time)
     }
 }
 

@@ -237,10 +237,12 @@ impl ServiceError {
         Some(text)
     }
 
-    /// The error for a JWT that arrives before the keys of its issuer.
+    /// The error for a JWT that arrives before its key.
     #[must_use]
     pub fn no_issuer_keys() -> Self {
-        Self::Unavailable("this node has not loaded `jwt_keys` yet; its log says why".to_owned())
+        let detail = "this node has not loaded the key of this JWT from `jwt_keys` yet; try again, \
+            or see its log";
+        Self::Unavailable(detail.to_owned())
     }
 
     /// The error for an access token that arrives before the first sync of a new node.
@@ -405,7 +407,7 @@ impl From<InvalidMessage> for ServiceError {
 impl From<CounterError> for ServiceError {
     fn from(error: CounterError) -> Self {
         let field = match error {
-            CounterError::TooManyTallies | CounterError::TooManyDeletedTallies => "writer",
+            CounterError::TooManyTallies => "writer",
             _ => "by",
         };
         Self::conflict(Some(field), error.to_string())

@@ -12,6 +12,9 @@
 //! A silent member stops step 2, and an evicted one delays it for the keys that it knew. If the
 //! expired values then exceed `retain_expired_mib`, the oldest are removed without waiting.
 //!
+//! The baselines of a member that can return may stay for years. Their index rows are always due,
+//! so only an occasional *sweep* reads the entities of old rows.
+//!
 //! The live replicas divide the keys among themselves: see [`WorkShare`].
 
 mod evicted;
@@ -27,8 +30,8 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::MemberView;
-use grapevine_crdt::raw::{Dot, FieldCell, OrMapView, VersionVector};
+use grapevine_cluster::{MemberView, registry::Registry};
+use grapevine_crdt::raw::{Dot, FieldCell, OrMapView, Origin, VersionVector};
 use grapevine_model::{ExpiryRow, PartitionId, set::SetKey};
 use grapevine_service::{SetCleanUp, core_collection};
 use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError, WriteMode};
@@ -50,12 +53,15 @@ const BYTES_PER_COMMIT: usize = 4 * 1_024 * 1_024;
 const MEMBERS_PER_COMMIT: usize = 2_000;
 /// An older sentinel is written again, because a new holder of a lease can erase it.
 const MAX_SENTINEL_AGE_MS: u64 = 6 * 60 * 60 * 1_000;
+/// The pause between two sweeps, unless the evictions change.
+const SWEEP_PERIOD_MS: u64 = 6 * 60 * 60 * 1_000;
 /// The pause between two steps.
 const STEP_PERIOD: Duration = Duration::from_millis(10);
 
 /// The loop that cleans up expired data.
 pub(crate) struct Expiry {
     store: Store,
+    registry: Registry,
     cluster: Arc<dyn MemberView>,
     clock: Arc<dyn WallClock>,
     stable: watch::Receiver<BTreeMap<PartitionId, VersionVector>>,
@@ -76,7 +82,9 @@ pub(crate) struct ExpiryMetrics {
 struct ExpiryState {
     /// The sentinels that are not stable yet.
     sentinels: BTreeMap<PartitionId, Sentinel>,
-    evicted: Option<Arc<EvictedMembers>>,
+    evicted: Arc<EvictedMembers>,
+    /// The cutoff of the last sweep.
+    swept_ms: Option<u64>,
     last_round: Option<RoundInput>,
 }
 
@@ -84,9 +92,21 @@ impl ExpiryState {
     /// Returns the time before which deletions are forgotten when all clocks have passed
     /// `cutoff_ms`. During a hold, it stands still like the horizon.
     fn forgotten_ms(&self, cutoff_ms: u64, remember_ms: u64) -> u64 {
-        let held_since_ms = self.evicted.as_ref().and_then(|all| all.held_since_ms);
-        let now_ms = cutoff_ms.min(held_since_ms.unwrap_or(u64::MAX));
+        let now_ms = cutoff_ms.min(self.evicted.held_since_ms.unwrap_or(u64::MAX));
         now_ms.saturating_sub(remember_ms)
+    }
+
+    /// Returns the time before which this round skips the rows without values; 0 for a sweep.
+    fn plan_sweep(&mut self, cutoff_ms: u64, remember_ms: u64) -> u64 {
+        let is_swept = |swept_ms| cutoff_ms.abs_diff(swept_ms) < SWEEP_PERIOD_MS.min(remember_ms);
+        if !self.evicted.returning.is_empty() && self.swept_ms.is_some_and(is_swept) {
+            return cutoff_ms.saturating_sub(remember_ms);
+        }
+        self.swept_ms = Some(cutoff_ms);
+        for sentinel in self.sentinels.values_mut() {
+            sentinel.skip_before_ms = 0;
+        }
+        0
     }
 }
 
@@ -94,6 +114,8 @@ struct Sentinel {
     dot: Dot,
     /// Every clock had passed this time when the sentinel was written.
     cutoff_ms: u64,
+    /// Its clean-up leaves the earlier rows without values to the next sweep.
+    skip_before_ms: u64,
 }
 
 /// The inputs that decide the result of a round.
@@ -156,6 +178,7 @@ impl Expiry {
         let config = &node.config;
         Self {
             store: node.store.clone(),
+            registry: Registry::new(node.store.clone(), node.keyring.clone()),
             cluster,
             clock: node.store.confirmed_clock().clone(),
             stable: node.driver.gc.stable(),
@@ -197,11 +220,13 @@ impl Expiry {
 
     async fn read_evictions(&self, state: &mut ExpiryState) -> Result<(), StoreError> {
         let store = self.store.clone();
-        let evicted = blocking(move || EvictedMembers::read(&store)).await?;
-        if evicted.as_ref() != state.evicted.as_deref() {
+        let registry = self.registry.clone();
+        let evicted = blocking(move || EvictedMembers::read(&store, &registry)).await?;
+        if evicted != *state.evicted {
             // They may have become stable without a member that has returned since.
             state.sentinels.clear();
-            state.evicted = evicted.map(Arc::new);
+            state.swept_ms = None;
+            state.evicted = Arc::new(evicted);
         }
         Ok(())
     }
@@ -212,9 +237,7 @@ impl Expiry {
         state: &ExpiryState,
         mut rows: Vec<ExpiryRow>,
     ) -> Result<Vec<ExpiryRow>, StoreError> {
-        let Some(evicted) = state.evicted.clone() else {
-            return Ok(rows);
-        };
+        let evicted = Arc::clone(&state.evicted);
         let forgotten_ms = state.forgotten_ms(self.clock.unix_ms(), self.remember_deletions_ms);
         let snapshot = self.store.snapshot();
         blocking(move || {
@@ -227,26 +250,30 @@ impl Expiry {
     /// Cleans up the partitions whose sentinels are stable, and forgets these sentinels.
     async fn clean_up(&self, state: &mut ExpiryState, share: &WorkShare) -> Result<(), StoreError> {
         let stable = self.stable.borrow().clone();
-        // For each of these partitions, its stable vector and the cutoff of its sentinel.
+        // For each of these partitions, its stable vector and its sentinel.
         let mut ready = BTreeMap::new();
         for (partition, stable) in stable {
             if let Entry::Occupied(sentinel) = state.sentinels.entry(partition)
                 && stable.covers(sentinel.get().dot)
             {
-                ready.insert(partition, (stable, sentinel.remove().cutoff_ms));
+                ready.insert(partition, (stable, sentinel.remove()));
             }
         }
-        let Some(latest_ms) = ready.values().map(|(_, cutoff_ms)| *cutoff_ms).max() else {
+        let cutoffs = ready.values().map(|(_, sentinel)| sentinel.cutoff_ms);
+        let Some(latest_ms) = cutoffs.clone().max() else {
             return Ok(());
         };
         // The earliest cutoff holds for all of these partitions.
-        let cutoffs = ready.values().map(|(_, cutoff_ms)| *cutoff_ms);
         let forgotten_ms =
             state.forgotten_ms(cutoffs.min().unwrap_or(0), self.remember_deletions_ms);
         let ready = Arc::new(ready);
         let mut scan = self.scan(latest_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
-            rows.retain(|row| ready.contains_key(&row.id.partition()) && share.includes(&row.id));
+            rows.retain(|row| {
+                ready.get(&row.id.partition()).is_some_and(|(_, sentinel)| {
+                    !waits_for_sweep(row, sentinel.skip_before_ms) && share.includes(&row.id)
+                })
+            });
             let mut rows = self.without_delayed(state, rows).await?;
             // A set has many rows, and is cleaned up as a whole.
             let sets: BTreeSet<_> = rows
@@ -255,14 +282,23 @@ impl Expiry {
                 .collect();
             rows.retain(|row| SetKey::from_id(&row.id).is_none());
             let sets = sets.into_iter().map(|set| {
-                let (stable, cutoff_ms) = &ready[&set.id().partition()];
-                SetCleanUp::new(set, stable.clone(), *cutoff_ms)
+                let (stable, sentinel) = &ready[&set.id().partition()];
+                SetCleanUp::new(set, stable.clone(), sentinel.cutoff_ms)
             });
             self.clean_up_sets(sets.collect()).await?;
             let ready = Arc::clone(&ready);
+            let evicted = Arc::clone(&state.evicted);
             let removed = self.write(rows, move |row, edit| {
-                let (stable, cutoff_ms) = &ready[&row.id.partition()];
-                clean_up_entity(row, edit, stable, *cutoff_ms, forgotten_ms)
+                let (stable, sentinel) = &ready[&row.id.partition()];
+                let returning = &evicted.returning;
+                clean_up_entity(
+                    row,
+                    edit,
+                    stable,
+                    returning,
+                    sentinel.cutoff_ms,
+                    forgotten_ms,
+                )
             });
             removed.await?;
         }
@@ -298,15 +334,19 @@ impl Expiry {
         share: &WorkShare,
     ) -> Result<u64, StoreError> {
         let mut retained = 0;
+        let skip_before_ms = state.plan_sweep(cutoff_ms, self.remember_deletions_ms);
         let mut scan = self.scan(cutoff_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
             retained += rows.iter().map(|row| row.bytes).sum::<u64>();
             rows.retain(|row| {
-                !state.sentinels.contains_key(&row.id.partition()) && share.includes(&row.id)
+                !waits_for_sweep(row, skip_before_ms)
+                    && !state.sentinels.contains_key(&row.id.partition())
+                    && share.includes(&row.id)
             });
             let rows = self.without_delayed(state, rows).await?;
             let mut partitions = BTreeSet::new();
             let forgotten_ms = state.forgotten_ms(cutoff_ms, self.remember_deletions_ms);
+            let evicted = Arc::clone(&state.evicted);
             let written = self.write(rows, move |row, edit| {
                 let map = OrMapView::new(edit.entity);
                 // Without this check, data that no clean-up changes would get sentinels for ever.
@@ -316,7 +356,9 @@ impl Expiry {
                         !clean_up.has_work(edit).unwrap_or(false)
                     }
                     None => {
-                        clean_up_entity(row, edit, edit.vector, cutoff_ms, forgotten_ms).is_empty()
+                        let returning = &evicted.returning;
+                        clean_up_entity(row, edit, edit.vector, returning, cutoff_ms, forgotten_ms)
+                            .is_empty()
                     }
                 };
                 if partitions.contains(&row.id.partition()) || is_useless() {
@@ -326,9 +368,12 @@ impl Expiry {
                 map.write(edit.dot, edit.time, cutoff_ms).touch().finish()
             });
             for (row, dot) in written.await? {
-                state
-                    .sentinels
-                    .insert(row.id.partition(), Sentinel { dot, cutoff_ms });
+                let sentinel = Sentinel {
+                    dot,
+                    cutoff_ms,
+                    skip_before_ms,
+                };
+                state.sentinels.insert(row.id.partition(), sentinel);
             }
         }
         Ok(retained)
@@ -408,16 +453,22 @@ impl Expiry {
     }
 }
 
+/// Returns true for an old row without values, which is most likely that of a baseline that stays.
+const fn waits_for_sweep(row: &ExpiryRow, skip_before_ms: u64) -> bool {
+    row.bytes == 0 && row.due_ms < skip_before_ms
+}
+
 /// Returns the cells that clean up a key-value, a map or a counter.
 fn clean_up_entity(
     row: &ExpiryRow,
     edit: &Edit<'_>,
     stable: &VersionVector,
+    returning: &BTreeSet<Origin>,
     cutoff_ms: u64,
     forgotten_ms: u64,
 ) -> Vec<FieldCell> {
     core_collection(row.id.collection()).map_or_else(Vec::new, |rules| {
-        rules.clean_up(edit, stable, cutoff_ms, forgotten_ms)
+        rules.clean_up(edit, stable, returning, cutoff_ms, forgotten_ms)
     })
 }
 

@@ -4,10 +4,15 @@
 //! `remember_deletions_s` (invariant 46). Each hub measures these *held* deletions. When they reach
 //! a limit, it lets the horizon rise, and that can end the hold of the member that left first.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
-use grapevine_crdt::raw::{Entity, MAX_DELETED_TALLIES, PnCounterView};
-use grapevine_model::{Collection, Cut, EntityId, ExpiryRow, GarbageKind, PartitionId};
+use grapevine_cluster::registry::Registry;
+use grapevine_crdt::raw::{OrMapView, Origin};
+use grapevine_model::{Cut, EntityId, ExpiryRow, GarbageKind, PartitionId};
 use grapevine_platform::disk_space;
 use grapevine_service::{Allowances, QuotaLimits, Service};
 use grapevine_store::{Store, StoreError, visit_deletions};
@@ -64,6 +69,8 @@ struct Totals {
     allowances: Allowances,
     /// The setting `remember_deletions_mib`, in bytes.
     max_bytes: u64,
+    /// The incarnations whose baselines stay without a hold too.
+    returning: BTreeSet<Origin>,
     held_bytes: u64,
     pools: BTreeMap<Option<String>, Pool>,
     /// True if held deletions share an item or a pool that is getting full.
@@ -125,13 +132,12 @@ impl Totals {
     fn add_delayed(&mut self, store: &Store, rows: &[ExpiryRow]) -> Result<(), StoreError> {
         let snapshot = store.snapshot().without_damaged();
         for row in rows {
-            let bytes = DELAYED_ROW_BYTES + row.bytes;
+            let entity = snapshot.entity(&row.id)?.unwrap_or_default();
+            // The end of a hold would free only the values of such a key.
+            let stays =
+                OrMapView::new(&entity).has_counts_of(|owner| self.returning.contains(&owner));
+            let bytes = row.bytes + if stays { 0 } else { DELAYED_ROW_BYTES };
             self.add(&row.id, bytes, bytes);
-            if row.id.collection() == Collection::Counters {
-                let entity: Entity = snapshot.entity(&row.id)?.unwrap_or_default();
-                let deleted = PnCounterView::new(&entity, 0).deleted_tallies().count();
-                self.is_in_the_way |= deleted >= MAX_DELETED_TALLIES / 2;
-            }
         }
         Ok(())
     }
@@ -161,9 +167,13 @@ impl HoldWorker {
         let horizon = self.node.checkpoints.horizon()?;
         let limits = QuotaLimits::from(&self.node.config).for_prefix(None);
         let record_bytes = self.service.idempotency.user_offline_bytes();
+        let member_list = self.node.member_list.clone();
+        let registry = Registry::new(self.node.store.clone(), self.node.keyring.clone());
+        let returning = blocking(move || registry.returning(&member_list.read()?)).await?;
         let mut totals = Totals {
             allowances: self.service.quota_usage.quotas.allowances().await?,
             max_bytes: retention.max_bytes,
+            returning: returning.into_iter().map(Origin::from).collect(),
             held_bytes: 0,
             pools: BTreeMap::new(),
             is_in_the_way: limits

@@ -240,9 +240,21 @@ impl Node {
         }
         let written = self.batch.write(&self.id(""), replica, before_ms, |edit| {
             Ok::<_, Infallible>(if self.data_type == DataType::Counter {
-                PnCounterView::new(edit.entity, before_ms).clean_up(stable, 0, edit.dot, edit.time)
+                PnCounterView::new(edit.entity, before_ms).clean_up(
+                    stable,
+                    &[].into(),
+                    0,
+                    edit.dot,
+                    edit.time,
+                )
             } else {
-                OrMapView::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
+                OrMapView::new(edit.entity).clean_up(
+                    stable,
+                    &[].into(),
+                    before_ms,
+                    edit.dot,
+                    edit.time,
+                )
             })
         });
         matches!(written.expect("the row is valid"), Ok(Some(_)))

@@ -162,7 +162,7 @@ impl ValueChange {
             }
             // The nodes must converge even if a clean-up does not wait for the other members.
             Self::Sweep | Self::SweepMap => {
-                OrMapView::new(entity).clean_up(edit.vector, now_ms, dot, time)
+                OrMapView::new(entity).clean_up(edit.vector, &[].into(), now_ms, dot, time)
             }
             Self::SetField(field, value) => {
                 let value = Some(FieldValue::Json(value.into()));

@@ -101,6 +101,17 @@ def count_sale(node, folder):
     node.call("POST", f"/v1/counters/{folder}sales/increment", {"by": 250}, key)
 
 
+def add_to_numbers(node, by):
+    writes = [
+        {"collection": "counters", "key": "reset"},
+        {"collection": "counters", "key": "deleted"},
+        {"collection": "kv", "key": "number"},
+        {"collection": "maps", "key": "stock", "field": "tea"},
+    ]
+    increment = {"op": "increment", "by": by}
+    node.call("POST", "/v1/batch", {"writes": [write | increment for write in writes]})
+
+
 def delete_later(hub, folder):
     hub.call("POST", f"/v1/counters/{folder}visits/reset")
     for path in ("kv/{}note", "maps/{}order", "kv/{}unchanged"):
@@ -175,18 +186,22 @@ def test_no_file_is_pruned_until_an_absent_member_is_forgotten(start_hub, start_
     eventually(lambda: hub.call(*prune).json()["files"], 1)
 
 
-def test_only_three_results_differ_after_the_hold_has_ended(start_hub, start_leaf):
+def test_only_two_results_differ_after_the_hold_has_ended(start_hub, start_leaf):
     settings = IMPATIENT | {"remember_deletions_mib": 1, "max_clock_skew_ms": 1_000}
     hub = start_hub(**settings)
     ship = start_leaf(hub, "ship", **settings)
+    shop = start_leaf(hub, "shop", **settings)
+    add_to_numbers(shop, 100)
     contact = "contacts/" + hub.call("POST", "/v1/contacts", {"name": "Ada"}).json()["id"]
     write_before(ship, "")
     ship.call("PATCH", "/v1/sets/crew", {"add": ["ann"]})
     ship.call("PUT", "/v1/counters/door/tallies/east", {"value": 5})
-    converge(hub, ship)
+    converge(hub, ship, shop)
     ship.call("PUT", "/v1/kv/session?ttl=20s", "1")
-    converge(hub, ship)
+    converge(hub, ship, shop)
     hub.stop()
+    add_to_numbers(shop, 1)
+    shop.kill()
     ship.call("PATCH", "/v1/kv/session?ttl=1d")
     edit_away(ship, "")
     ship.call("PATCH", f"/v1/{contact}", {"title": "Captain"})
@@ -196,6 +211,10 @@ def test_only_three_results_differ_after_the_hold_has_ended(start_hub, start_lea
     hub.start(env=ENVIRONMENT)
     delete_later(hub, "")
     for path in (contact, "sets/crew", "counters/door"):
+        hub.call("DELETE", f"/v1/{path}")
+    hub.run("cluster", "forget", "shop", "--yes")
+    hub.call("POST", "/v1/counters/reset/reset")
+    for path in ("counters/deleted", "kv/number", "maps/stock"):
         hub.call("DELETE", f"/v1/{path}")
     eventually(lambda: holds(hub), {"ship": True})
     metric = b'grapevine_peer_absent{peer="ship",hold="active"} 1'
@@ -212,12 +231,15 @@ def test_only_three_results_differ_after_the_hold_has_ended(start_hub, start_lea
     eventually(lambda: hub.status()["collection"]["remembered"], 0, 90)
 
     ship.start(env=ENVIRONMENT)
-    converge(hub, ship)
-    for node in (hub, ship):
-        # The put beats the forgotten deletion, the renewal is lost, and 5 count again.
+    shop.start(env=ENVIRONMENT)
+    converge(hub, ship, shop)
+    for node in (hub, ship, shop):
+        # The put beats the forgotten deletion, and the renewal is lost.
         eventually(lambda node=node: results(node, ""), AS_AFTER_A_DAY | {"note": 2})
         assert value(node, "kv/session") is None
-        assert value(node, "counters/door")["value"] == 6
+        counters = [value(node, f"counters/{key}")["value"] for key in ("door", "reset", "deleted")]
+        numbers = [value(node, "kv/number"), value(node, "maps/stock")]
+        assert (counters, numbers) == ([1, 1, 1], [1, {"tea": 1}])
         revived = value(node, contact)
         assert (revived["name"], revived["title"]) == ("Ada", "Captain")
         assert value(node, "sets/crew/members")["items"] == ["bob"]

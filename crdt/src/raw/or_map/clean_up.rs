@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Entry, Generation, OrMapView, OrMapWrite, Slot,
     keys::{content, mask_key},
-    part::Content,
+    part::{Cancellation, Content},
 };
 use crate::raw::{Cell, Dot, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
@@ -84,13 +84,15 @@ impl OrMapView<'_> {
     ///
     /// Every member must have reported the writes in `stable` when its clock was past `before_ms`,
     /// and this replica must have all that the members wrote before these reports. Then no renewal
-    /// can still arrive.
+    /// can still arrive. The replicas in `returning` are no members, but may still come back with
+    /// increments. What cancels their earlier increments stays.
     ///
     /// Law: the write changes nothing that a replica returns, now or after later merges.
     #[must_use]
     pub fn clean_up(
         &self,
         stable: &VersionVector,
+        returning: &BTreeSet<Origin>,
         before_ms: u64,
         dot: Dot,
         time: Timestamp,
@@ -114,7 +116,7 @@ impl OrMapView<'_> {
             &mut write,
             &unused,
             |key, generation| has_ended(generation) && is_stable(key),
-            is_stable,
+            |key, owner| is_stable(key) && !returning.contains(&owner),
         );
         let mut cells = write.finish();
 
@@ -131,14 +133,33 @@ impl OrMapView<'_> {
         }
         let cancellations =
             after.cancelled.is_empty() && after.slots.iter().all(|slot| !slot.is_dirty);
-        for (key, _) in after
-            .metadata(is_all_stable, cancellations)
-            .filter(|(key, _)| is_stable(key))
-        {
-            write.replace(key.clone(), Value::Tombstone);
+        // A late increment may belong to a generation whose deadline has changed.
+        let lifetimes = is_all_stable && !after.has_counts_of(|owner| returning.contains(&owner));
+        for (key, cell) in after.metadata(lifetimes, cancellations) {
+            let is_needed = matches!(
+                content(cell),
+                Some(Content::Cancellation(cancellation)) if after.awaits(cancellation, returning)
+            );
+            if is_stable(key) && !is_needed {
+                write.replace(key.clone(), Value::Tombstone);
+            }
         }
         cells.extend(write.finish());
         cells
+    }
+
+    /// Returns true if `cancellation` covers increments of `returning` that have not arrived.
+    fn awaits(&self, cancellation: &Cancellation, returning: &BTreeSet<Origin>) -> bool {
+        let mut counts = cancellation.observation.counts.iter();
+        counts.any(|(owner, count)| {
+            let has_count = |slot: &Slot| {
+                slot.owner == *owner && slot.end().epoch == count.epoch && slot.end() >= *count
+            };
+            returning.contains(owner)
+                && !self
+                    .single_slots(None)
+                    .any(|stored| has_count(&stored.slot))
+        })
     }
 
     /// Returns the cells of the write `dot` at `time` that cancels the data that had expired by
@@ -150,19 +171,19 @@ impl OrMapView<'_> {
             &mut write,
             &[],
             |_, generation| !generation.is_live(before_ms),
-            |_| false,
+            |_, _| false,
         );
         write.finish()
     }
 
-    /// Cancels the data that has ended or is `unused`, and deletes the stable slots that have no
-    /// increments left.
+    /// Cancels the data that has ended or is `unused`, and deletes the slots that have no
+    /// increments left, if `may_delete` accepts their key and their owner.
     fn remove_data(
         &self,
         write: &mut OrMapWrite<'_>,
         unused: &[Entry<'_>],
         has_ended: impl Fn(&FieldKey, Generation) -> bool,
-        is_stable: impl Fn(&FieldKey) -> bool,
+        may_delete: impl Fn(&FieldKey, Origin) -> bool,
     ) {
         let cancelled: BTreeSet<_> = self
             .cancelled
@@ -178,7 +199,7 @@ impl OrMapView<'_> {
         for stored in self.single_slots(None) {
             let mut slot = Slot::clone(&stored.slot);
             let is_raised = slot.cancel(slot.prefix(|run| has_ended(stored.key, run.generation)));
-            if slot.is_unused() && is_stable(stored.key) {
+            if slot.is_unused() && may_delete(stored.key, slot.owner) {
                 write.replace(stored.key.clone(), Value::Tombstone);
             } else if is_raised || stored.is_dirty {
                 write.replace_slot(stored.key, slot);
@@ -207,6 +228,7 @@ impl OrMapView<'_> {
                     Content::Value(..)
                     | Content::Slot(_)
                     | Content::Corrections(_)
+                    | Content::LastDeadline(_)
                     | Content::TaggedValue(_)
                     | Content::EditSlot(_)
                     | Content::Creation(_)

@@ -37,6 +37,7 @@ impl<'a> Entry<'a> {
             | Content::Lifetimes(_)
             | Content::Cancellation(_)
             | Content::Corrections(_)
+            | Content::LastDeadline(_)
             | Content::HidingMask(_)
             | Content::Mask(_) => return None,
         };

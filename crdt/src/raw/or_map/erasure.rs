@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(erase(&mut entity), (b"all".to_vec(), 1));
 
         let stable = [(dot(2).replica, dot(2).seq)].into_iter().collect();
-        let cells = OrMapView::new(&entity).clean_up(&stable, 3, dot(3), time(3));
+        let cells = OrMapView::new(&entity).clean_up(&stable, &[].into(), 3, dot(3), time(3));
         entity.merge_under(None, cells);
         assert_eq!(erase(&mut entity), (b"card".to_vec(), 0));
     }

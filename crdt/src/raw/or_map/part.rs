@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Corrections, Generation, lifetimes::Lifetimes, slot::Slot};
+use super::{Corrections, Deadline, Generation, lifetimes::Lifetimes, slot::Slot};
 use crate::raw::{Dot, Observation, Origin, Seq, raw_bytes};
 
 /// The approximate size of an entry of a slot or a cancellation.
@@ -32,6 +32,8 @@ pub(crate) enum Content {
     HidingMask(BTreeSet<ValueId>),
     /// The values in which one path is cancelled.
     Mask(BTreeSet<ValueId>),
+    /// The deadline that a counter had when it was deleted, or when it expired.
+    LastDeadline(Deadline),
 }
 
 /// A value with more to say than [`Content::Value`], which creates its map and is named by its dot.
@@ -72,6 +74,7 @@ impl Content {
             Self::Lifetimes(_)
             | Self::Cancellation(_)
             | Self::Corrections(_)
+            | Self::LastDeadline(_)
             | Self::HidingMask(_)
             | Self::Mask(_) => true,
         }
@@ -85,6 +88,7 @@ impl Content {
             Self::Lifetimes(_)
             | Self::Cancellation(_)
             | Self::Corrections(_)
+            | Self::LastDeadline(_)
             | Self::HidingMask(_)
             | Self::Mask(_) => false,
         }
@@ -117,7 +121,8 @@ impl Part {
             | Content::Mask(_)
             | Content::Lifetimes(_)
             | Content::Cancellation(_)
-            | Content::Corrections(_) => None,
+            | Content::Corrections(_)
+            | Content::LastDeadline(_) => None,
         }
     }
 
@@ -129,6 +134,7 @@ impl Part {
             Content::Slot(slot) | Content::EditSlot(slot) => ENTRY_BYTES * slot.runs.len(),
             Content::Lifetimes(_)
             | Content::Corrections(_)
+            | Content::LastDeadline(_)
             | Content::Creation(_)
             | Content::HidingMask(_)
             | Content::Mask(_) => 0,

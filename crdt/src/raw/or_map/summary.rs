@@ -301,7 +301,7 @@ mod tests {
             5 => {
                 let dots = map.entity.dots().into_iter();
                 let stable: VersionVector = dots.map(|dot| (dot.replica, dot.seq)).collect();
-                return map.clean_up(&stable, now_ms, dot, time);
+                return map.clean_up(&stable, &[].into(), now_ms, dot, time);
             }
             _ => write.add("", -3),
         };

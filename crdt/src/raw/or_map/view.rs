@@ -279,7 +279,7 @@ impl<'a> OrMapView<'a> {
                 self.cancellations.push((key, cancellation));
                 self.metadata.push((key, cell));
             }
-            Some(Content::Corrections(_)) | None => {}
+            Some(Content::Corrections(_) | Content::LastDeadline(_)) | None => {}
         }
     }
 

@@ -1,9 +1,15 @@
 //! Removes what a deleted or expired counter leaves behind.
+//!
+//! An external writer repeats its whole count, however long it was silent. So its baseline stays
+//! after a deletion, as after a reset, until the deadline of the counter has passed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{PnCounterView, view::corrections_key};
-use crate::raw::{Dot, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
+use crate::raw::{
+    Deadline, Dot, FieldCell, FieldKey, OrMapWrite, Origin, Timestamp, Value, VersionVector,
+    or_map::{Content, content},
+};
 
 impl PnCounterView<'_> {
     /// Like [`OrMapView::clean_up_times`](crate::raw::OrMapView::clean_up_times), without external
@@ -17,40 +23,75 @@ impl PnCounterView<'_> {
         times
     }
 
-    /// Returns the external counts that were deleted or have expired: their fields, and the times
-    /// of that. Those of a counter that was reset stay until it is deleted, because their writers
-    /// go on.
-    pub fn deleted_tallies(&self) -> impl Iterator<Item = (&FieldKey, u64)> {
-        let may_be_reset = !self.map.entries.is_empty();
-        let slots = self.map.slots.iter().filter(move |stored| {
-            stored.slot.owner == Origin::EXTERNAL && stored.slot.runs.is_empty() && !may_be_reset
+    /// Returns the deadline of the external counts that a deleted or expired counter has left;
+    /// `None` if it has left none, or if it still stores data.
+    #[must_use]
+    pub fn tallies_deadline(&self) -> Option<Deadline> {
+        if self.map.has_data() {
+            return None;
+        }
+        self.external_slots().next()?;
+        let cells = self.map.entity.cells_of(&deadline_key());
+        let deadlines = cells.filter_map(|cell| {
+            let Content::LastDeadline(deadline) = content(cell)? else {
+                return None;
+            };
+            Some(*deadline)
         });
-        slots.map(|stored| (stored.key, stored.cell.rank.time().unix_ms()))
+        // Of concurrent deletions, the longest lifetime wins. In doubt, the counts stay.
+        Some(deadlines.max().unwrap_or(Deadline::Never))
+    }
+
+    /// Adds the deadline of the counter to a `write` that cancels all its data, if external counts
+    /// will be left.
+    pub(super) fn keep_deadline(&self, write: &mut OrMapWrite<'_>) {
+        if self.external_slots().next().is_some()
+            && let Some(latest) = self.map.generations().max()
+        {
+            write.replace(
+                deadline_key(),
+                Content::LastDeadline(latest.deadline).into(),
+            );
+        }
     }
 
     /// Like [`OrMapView::clean_up`](crate::raw::OrMapView::clean_up), before the time of this view.
-    /// It also forgets the external counts that were deleted before `forgotten_ms`.
+    /// It also forgets the external counts whose deadline was before `forgotten_ms`.
     #[must_use]
     pub fn clean_up(
         &self,
         stable: &VersionVector,
+        returning: &BTreeSet<Origin>,
         forgotten_ms: u64,
         dot: Dot,
         time: Timestamp,
     ) -> Vec<FieldCell> {
+        let is_stable = |key: &FieldKey| {
+            let mut cells = self.map.entity.cells_of(key);
+            cells.all(|cell| stable.covers(cell.dot))
+        };
+        let mut cells = self.map.clean_up(stable, returning, self.now_ms, dot, time);
         let mut write = self.map.write(dot, time, self.now_ms);
-        for (key, _) in self
-            .deleted_tallies()
-            .filter(|(_, at_ms)| *at_ms < forgotten_ms)
-        {
-            write.replace(key.clone(), Value::Tombstone);
+        if !cells.is_empty() && !self.exists() {
+            self.keep_deadline(&mut write);
         }
-        if self.has_unused_corrections() {
+        if self
+            .tallies_deadline()
+            .is_some_and(|deadline| deadline < Deadline::At(forgotten_ms))
+        {
+            let slots = self.external_slots().map(|stored| stored.key.clone());
+            let keys: Vec<_> = slots.chain([deadline_key()]).collect();
+            // They go together, because a count without the deadline would stay for ever.
+            if keys.iter().all(is_stable) {
+                for key in keys {
+                    write.replace(key, Value::Tombstone);
+                }
+            }
+        }
+        if self.has_unused_corrections() && is_stable(&corrections_key()) {
             write.replace(corrections_key(), Value::Tombstone);
         }
-        let mut cells = write.finish();
-        cells.retain(|change| change.cell.seen.iter().all(|dot| stable.covers(dot)));
-        cells.extend(self.map.clean_up(stable, self.now_ms, dot, time));
+        cells.extend(write.finish());
         cells
     }
 
@@ -60,4 +101,8 @@ impl PnCounterView<'_> {
             all.all(|correction| self.generation(correction).is_none())
         })
     }
+}
+
+fn deadline_key() -> FieldKey {
+    FieldKey::Attribute("deadline".to_owned())
 }

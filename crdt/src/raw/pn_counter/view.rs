@@ -2,7 +2,7 @@
 
 use crate::raw::{
     Dot, Entity, FieldKey, OrMapView, Origin,
-    or_map::{Content, Correction, Corrections, Generation, Slot, content},
+    or_map::{Content, Correction, Corrections, Generation, StoredSlot, content},
 };
 
 /// An external count, as a counter holds it.
@@ -83,10 +83,11 @@ impl<'a> PnCounterView<'a> {
 
     /// Returns the external counts, sorted by the names of their writers.
     pub fn tallies(&self) -> impl Iterator<Item = TallyCount<'a>> {
-        self.external_slots().map(|(writer, slot)| TallyCount {
-            writer,
-            count: slot.end().last.get(),
-            counted: slot
+        self.external_slots().map(|stored| TallyCount {
+            writer: stored.name,
+            count: stored.slot.end().last.get(),
+            counted: stored
+                .slot
                 .sum(self.now_ms)
                 .and_then(|sum| sum.try_into().ok())
                 .unwrap_or(0),
@@ -107,13 +108,9 @@ impl<'a> PnCounterView<'a> {
         stored.is_some_and(|stored| stored.slot.end().last >= dot.seq)
     }
 
-    pub(super) fn external_slots(&self) -> impl Iterator<Item = (&'a str, &Slot)> {
-        let slots = self
-            .map
-            .slots
-            .iter()
-            .map(|stored| (stored.name, &*stored.slot));
-        slots.filter(|(_, slot)| slot.owner == Origin::EXTERNAL)
+    pub(super) fn external_slots(&self) -> impl Iterator<Item = &StoredSlot<'a>> {
+        let slots = self.map.slots.iter();
+        slots.filter(|stored| stored.slot.owner == Origin::EXTERNAL)
     }
 
     /// Returns the corrections that apply. Of concurrent ones, these are the most settled.

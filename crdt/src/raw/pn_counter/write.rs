@@ -2,7 +2,7 @@
 
 use super::PnCounterView;
 use crate::raw::{
-    Deadline, Dot, FieldCell, Timestamp,
+    Deadline, Dot, FieldCell, Timestamp, Value,
     or_map::{Content, content},
 };
 
@@ -13,8 +13,8 @@ pub const MAX_COUNT: u64 = u64::MAX;
 /// The maximum number of external writers that a replica accepts for one counter, since it was last
 /// reset or deleted. Writers that other replicas accept at the same time are added to these.
 pub const MAX_TALLIES: usize = 1_024;
-/// The number of cancelled external counts at which a counter accepts no unknown writers. They are
-/// remembered, so that a repeated count does not count again.
+/// The number of cancelled external counts at which each unknown writer replaces the oldest. They
+/// are remembered, so that a repeated count does not count again.
 pub const MAX_DELETED_TALLIES: usize = 8 * MAX_TALLIES;
 /// The maximum length of the name of an external writer, in bytes.
 pub const MAX_WRITER_BYTES: usize = 128;
@@ -27,8 +27,6 @@ pub enum CounterError {
     OutOfRange,
     /// The counter already has [`MAX_TALLIES`] external writers.
     TooManyTallies,
-    /// The counter remembers [`MAX_DELETED_TALLIES`] cancelled external counts.
-    TooManyDeletedTallies,
 }
 
 impl core::fmt::Display for CounterError {
@@ -41,11 +39,6 @@ impl core::fmt::Display for CounterError {
             Self::TooManyTallies => write!(
                 f,
                 "the counter has tallies of {MAX_TALLIES} writers, and takes no further ones"
-            ),
-            Self::TooManyDeletedTallies => write!(
-                f,
-                "the counter remembers {MAX_DELETED_TALLIES} deleted tallies, and takes no new \
-                 writers; use another counter"
             ),
         }
     }
@@ -91,18 +84,22 @@ impl PnCounterView<'_> {
         if stored >= Some(count) {
             return Ok(Vec::new());
         }
-        let (live, cancelled): (Vec<_>, Vec<_>) = self
+        let (live, mut cancelled): (Vec<_>, Vec<_>) = self
             .external_slots()
-            .partition(|(_, slot)| slot.sum(self.now_ms).is_some());
-        if live.len() >= MAX_TALLIES && live.iter().all(|(name, _)| *name != writer) {
+            .partition(|stored| stored.slot.sum(self.now_ms).is_some());
+        if live.len() >= MAX_TALLIES && live.iter().all(|stored| stored.name != writer) {
             return Err(CounterError::TooManyTallies);
-        }
-        if cancelled.len() >= MAX_DELETED_TALLIES && stored.is_none() {
-            return Err(CounterError::TooManyDeletedTallies);
         }
         self.check_range((count - stored.unwrap_or(0)).into())?;
         let mut write = self.map.write(dot, time, self.now_ms);
-        Ok(write.raise_external(writer, count).finish())
+        write.raise_external(writer, count);
+        if cancelled.len() >= MAX_DELETED_TALLIES && stored.is_none() {
+            cancelled.sort_by_key(|stored| stored.cell.rank);
+            for oldest in &cancelled[..=cancelled.len() - MAX_DELETED_TALLIES] {
+                write.replace(oldest.key.clone(), Value::Tombstone);
+            }
+        }
+        Ok(write.finish())
     }
 
     /// Raises the external counts of many writers to those of a backup, without any limit.
@@ -142,20 +139,21 @@ impl PnCounterView<'_> {
     /// Cancels all counts that are stored here. A counter that exists keeps its deadline.
     #[must_use]
     pub fn reset(&self, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
-        let mut write = self.map.write(dot, time, self.now_ms);
-        if self.exists() {
-            // An empty value keeps the counter in existence.
-            write.set("", Vec::new()).cancel_increments(None);
-        } else {
-            write.clear();
+        if !self.exists() {
+            return self.delete(dot, time);
         }
+        let mut write = self.map.write(dot, time, self.now_ms);
+        // An empty value keeps the counter in existence.
+        write.set("", Vec::new()).cancel_increments(None);
         write.finish()
     }
 
     /// Cancels all that is stored here, so that the counter no longer exists.
     #[must_use]
     pub fn delete(&self, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
-        self.map.write(dot, time, self.now_ms).clear().finish()
+        let mut write = self.map.write(dot, time, self.now_ms);
+        self.keep_deadline(&mut write);
+        write.clear().finish()
     }
 
     /// Sets the deadline of a counter that exists.

@@ -1,8 +1,8 @@
 //! Absent members: the timer has evicted them, and no operator has forgotten them.
 //!
-//! The value of an eviction is an [`Absence`], or is empty if the member is forgotten. To end a
-//! hold or to forget an absent member, a hub adds another eviction. A changed one could overwrite
-//! the tombstone with which the member has just cleared it.
+//! The value of an eviction is an [`Absence`], or is empty if the member is forgotten. That of an
+//! ephemeral node is a fixed word. To end a hold or to forget an absent member, a hub adds another
+//! eviction. A changed one could overwrite the tombstone with which the member has just cleared it.
 
 use std::collections::BTreeMap;
 

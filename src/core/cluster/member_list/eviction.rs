@@ -7,6 +7,8 @@
 //! rejoins once more, because the evicting node did not know of its return and no longer waited for
 //! it.
 
+use std::collections::BTreeSet;
+
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, ReplicaId, Value};
 use grapevine_model::EVICTION_PREFIX;
 use grapevine_store::Edit;
@@ -15,10 +17,13 @@ use uuid::Uuid;
 
 use crate::entries::cell;
 
-/// Maximum number of evictions of forgotten members that are remembered. If there are more, those
-/// of the youngest incarnations are kept. If the eviction of a node is dropped before the node
-/// returns, it does not have to rejoin.
+/// Maximum number of evictions of forgotten members that are remembered, and also of those of
+/// ephemeral nodes. If there are more, those of the youngest incarnations are kept. If the eviction
+/// of a node is dropped before the node returns, it does not have to rejoin.
 pub const MAX_EVICTIONS: usize = 1_000;
+
+/// The value of the eviction of an ephemeral node.
+pub(super) const EPHEMERAL: &[u8] = b"ephemeral";
 
 /// An eviction that the evicted node has not cleared yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +38,8 @@ pub struct Eviction {
     pub mark: u64,
     /// The write that records it.
     pub dot: Dot,
+    /// True if the node was ephemeral, so that nobody expects it to return.
+    pub is_ephemeral: bool,
 }
 
 impl Eviction {
@@ -47,6 +54,20 @@ impl Eviction {
                 .insert(eviction.id());
         }
         stores
+    }
+
+    /// Returns the stores whose evictions are beyond [`MAX_EVICTIONS`]. `evictions` are ordered by
+    /// incarnation. All records of a store go together, because an earlier one may call it absent.
+    #[must_use]
+    pub fn excess_stores(evictions: &[Self], absent: &BTreeSet<Uuid>) -> BTreeSet<Uuid> {
+        // Ephemeral nodes come and go all day, and must not displace a member that can return.
+        let excess = |is_ephemeral| {
+            let forgotten = evictions.iter().rev().filter(move |eviction| {
+                eviction.is_ephemeral == is_ephemeral && !absent.contains(&eviction.store)
+            });
+            forgotten.skip(MAX_EVICTIONS).map(|eviction| eviction.store)
+        };
+        excess(false).chain(excess(true)).collect()
     }
 
     /// Returns the name under which the engine knows it.
@@ -83,6 +104,7 @@ pub(super) fn evictions_of(
             by: Uuid::parse_str(by).ok()?,
             mark: u64::from_str_radix(mark, 16).ok()?,
             dot: visible.dot,
+            is_ephemeral: visible.bytes() == Some(EPHEMERAL),
         };
         Some((eviction, visible.bytes()))
     })

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use grapevine_crdt::raw::{Dot, Seq};
 use grapevine_model::{EntityId, FeatureSet};
 use grapevine_store::{StoreOptions, WriteMode};
 use grapevine_util::{clock::SystemClock, codec};
@@ -251,4 +252,22 @@ async fn an_eviction_is_remembered_until_it_is_cleared() {
         []
     );
     store.close().await;
+}
+
+#[test]
+fn the_evictions_of_ephemeral_nodes_displace_no_forgotten_member() {
+    let replica = ReplicaId::from_bytes([1; 16]);
+    let eviction = |number| Eviction {
+        incarnation: replica,
+        store: Uuid::from_u128(number),
+        by: Uuid::nil(),
+        mark: 0,
+        dot: Dot::new(replica, Seq::new(1)),
+        is_ephemeral: number > 0,
+    };
+    let evictions: Vec<_> = (0..).map(eviction).take(MAX_EVICTIONS + 2).collect();
+    assert_eq!(
+        Eviction::excess_stores(&evictions, &BTreeSet::new()),
+        BTreeSet::from([Uuid::from_u128(1)])
+    );
 }

@@ -59,7 +59,7 @@ impl Registry {
         read.unwrap_or(Err(StoreError::Closed))
     }
 
-    fn read_blocking(&self) -> Result<RegistrySnapshot, StoreError> {
+    pub(super) fn read_blocking(&self) -> Result<RegistrySnapshot, StoreError> {
         let snapshot = self.store.snapshot();
         RegistrySnapshot::read(
             &snapshot.without_damaged(),

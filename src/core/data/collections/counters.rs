@@ -2,10 +2,10 @@
 
 pub(crate) mod commands;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_api::{Counter, EditBody, Tally, WriteBody};
-use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, PnCounterView, VersionVector};
+use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, Origin, PnCounterView, VersionVector};
 use grapevine_model::{
     Collection, CountKey, EntityId, IdempotencyKey, counter::OfflineCount, merged,
 };
@@ -189,11 +189,13 @@ impl CollectionType for Counters {
         &self,
         edit: &Edit<'_>,
         stable: &VersionVector,
+        returning: &BTreeSet<Origin>,
         cutoff_ms: u64,
         forgotten_ms: u64,
     ) -> Vec<FieldCell> {
         PnCounterView::new(edit.entity, cutoff_ms).clean_up(
             stable,
+            returning,
             forgotten_ms,
             edit.dot,
             edit.time,

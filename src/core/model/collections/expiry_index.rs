@@ -18,7 +18,8 @@ pub(super) const TRANSIENT_TAG: u8 = 16;
 /// The first byte of the rows of entities with stale duplicates of offline edits.
 pub(super) const DUPLICATES_TAG: u8 = 21;
 
-/// The time in the row of an absent map that has conflicts. A count of the keys finds it there.
+/// The time in the row of an absent map that has conflicts, or of a deleted counter that has
+/// external counts. A count of the keys finds it there.
 const NEVER_DUE_MS: u64 = u64::MAX - 1;
 
 /// Returns the rules of the index for the collection with this number.
@@ -63,14 +64,16 @@ pub(crate) const SET_RULES: IndexRules = IndexRules {
 
 /// The rules of the index for counters.
 pub(crate) const COUNTER_RULES: IndexRules = IndexRules {
+    version: || vec![6],
     rows: |key, entity| {
         if !entity.may_need_clean_up() {
             return BTreeSet::new();
         }
         let counter = PnCounterView::new(entity, 0);
         let row = |tag, due_ms| encode(tag, due_ms, 0, Collection::Counters.into(), key);
-        let deleted_ms = counter.deleted_tallies().map(|(_, at_ms)| at_ms).min();
-        let delayed = deleted_ms.map(|at_ms| row(DELAYED_TAG, at_ms));
+        let delayed = counter
+            .tallies_deadline()
+            .map(|deadline| row(DELAYED_TAG, deadline.unix_ms().unwrap_or(NEVER_DUE_MS)));
         let times = counter.clean_up_times().into_keys();
         times
             .map(|due_ms| row(TAG, due_ms))

@@ -305,10 +305,7 @@ impl Evictor {
         }
         let absent = members.known.absent.values();
         let absent: BTreeSet<Uuid> = absent.map(|absence| absence.member.store_id).collect();
-        let stores = evictions.iter().rev().map(|eviction| eviction.store);
-        let forgotten = stores.filter(|store| !absent.contains(store));
-        // All records of a store go together, because an earlier one may call it absent.
-        let oldest: BTreeSet<Uuid> = forgotten.skip(MAX_EVICTIONS).collect();
+        let oldest = Eviction::excess_stores(evictions, &absent);
         for eviction in evictions {
             if oldest.contains(&eviction.store) {
                 self.node.member_list.clear(*eviction).await?;

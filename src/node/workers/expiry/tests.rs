@@ -1,6 +1,7 @@
 use grapevine_cluster::{Absence, Member, MemberList};
 use grapevine_crdt::raw::{Entity, GenerationId, PnCounterView, Seq, SharedLifetimes, Timestamp};
 use grapevine_model::{Collection, EntityId, FeatureSet, kv, set};
+use grapevine_secret::Keyring;
 use grapevine_store::{StoreOptions, WriteMode, family_size};
 use grapevine_util::clock::SystemClock;
 
@@ -16,6 +17,14 @@ struct Fixture {
     expiry: Expiry,
     stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
     _directory: tempfile::TempDir,
+}
+
+/// How a member was evicted.
+#[derive(Clone, Copy, Debug)]
+enum Departure {
+    Absent { is_held: bool },
+    Forgotten,
+    Ephemeral,
 }
 
 fn id(key: u64) -> EntityId {
@@ -50,6 +59,7 @@ impl Fixture {
         let stable = watch::Sender::default();
         cluster.set(vec![store.replica().expect("the store has written")]);
         let expiry = Expiry {
+            registry: Registry::new(store.clone(), Keyring::without_secret()),
             store,
             cluster,
             clock: Arc::new(SystemClock),
@@ -67,15 +77,14 @@ impl Fixture {
         }
     }
 
-    /// Evicts the incarnation of the store, as if it belonged to another node. With `is_held`, it is
-    /// absent, and otherwise forgotten.
-    async fn evict_writer(&self, is_held: Option<bool>) {
+    /// Evicts the incarnation of the store, as if it belonged to another node.
+    async fn evict_writer(&self, departure: Departure) {
         let member = Member {
             name: "ship".to_owned(),
             http: String::new(),
             peer: String::new(),
             is_leaf: false,
-            ephemeral: false,
+            ephemeral: matches!(departure, Departure::Ephemeral),
             zone: String::new(),
             weight: 1,
             store_id: [1_u8; 16].to_vec().try_into().expect("16 bytes"),
@@ -85,8 +94,8 @@ impl Fixture {
         };
         let list = MemberList::new(self.expiry.store.clone());
         let replica = list.enter(&member).await.expect("the entry is written");
-        let evicted = match is_held {
-            Some(is_held) => {
+        let evicted = match departure {
+            Departure::Absent { is_held } => {
                 let absence = Absence {
                     member,
                     last_contact_ms: 0,
@@ -94,7 +103,7 @@ impl Fixture {
                 };
                 list.set_absence(replica, &absence).await
             }
-            None => list.evict(replica).await,
+            Departure::Forgotten | Departure::Ephemeral => list.evict(replica).await,
         };
         evicted.expect("the eviction is written");
     }
@@ -121,6 +130,14 @@ impl Fixture {
             )
         });
         self.stable.send_replace(vectors.collect());
+    }
+
+    /// Runs the round that writes the sentinels, and the round that cleans up.
+    async fn clean_up(&self) {
+        for _ in 0..2 {
+            self.acknowledge();
+            self.expiry.round().await.expect("the round succeeds");
+        }
     }
 
     /// Runs a round. Checks that exactly the `oldest` values are removed, `early` of them early.
@@ -199,7 +216,8 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
             .add("", 7)
             .finish(),
     );
-    fixture.evict_writer(None).await;
+    // Nothing stays for it longer than deletions are remembered.
+    fixture.evict_writer(Departure::Ephemeral).await;
     // The deletion is long past on every clock.
     let delete = |edit: &Edit<'_>| {
         OrMapView::new(edit.entity)
@@ -233,7 +251,7 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
 }
 
 #[tokio::test]
-async fn an_absent_member_keeps_all_that_it_knew_during_its_hold_and_its_baselines_after_it() {
+async fn a_member_keeps_all_that_it_knew_during_its_hold_and_its_baselines_while_it_can_return() {
     let number = 1_000;
     let mut fixture = Fixture::new(u64::MAX).await;
     fixture.expiry.remember_deletions_ms = 1_000;
@@ -251,17 +269,68 @@ async fn an_absent_member_keeps_all_that_it_knew_during_its_hold_and_its_baselin
     for cells in count_and_delete {
         fixture.write(number, cells).await;
     }
-    for (is_held, removed, has_baseline) in [
-        (Some(true), 0, true),
-        (Some(false), OLD_KEYS, true),
-        (None, OLD_KEYS, false),
+    for (departure, removed) in [
+        (Departure::Absent { is_held: true }, 0),
+        (Departure::Absent { is_held: false }, OLD_KEYS),
+        (Departure::Forgotten, OLD_KEYS),
     ] {
-        fixture.evict_writer(is_held).await;
+        fixture.evict_writer(departure).await;
         fixture.expiry.round().await.expect("the round succeeds");
         fixture.acknowledge();
         fixture.assert_round_leaves_out(removed, 0).await;
         let entity = fixture.write(number, |_| Vec::new()).await;
-        assert_eq!(entity.is_visible(), has_baseline, "{is_held:?}");
+        assert!(entity.is_visible(), "{departure:?}");
+    }
+    fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn only_a_sweep_reads_old_baselines_and_it_writes_nothing_for_them() {
+    let number = 1_000;
+    let mut fixture = Fixture::new(u64::MAX).await;
+    fixture.expiry.remember_deletions_ms = SWEEP_PERIOD_MS;
+    let count = |edit: &Edit<'_>| {
+        let map = OrMapView::new(edit.entity);
+        map.write(edit.dot, edit.time, 0).add("", 100).finish()
+    };
+    let delete = |edit: &Edit<'_>| {
+        let long_ago = Timestamp::from_unix_ms(1);
+        let map = OrMapView::new(edit.entity);
+        map.write(edit.dot, long_ago, 0).clear().finish()
+    };
+    fixture.write(number, count).await;
+    fixture.write(number, delete).await;
+    fixture.evict_writer(Departure::Forgotten).await;
+    fixture.clean_up().await;
+    let root = || fixture.expiry.store.snapshot().state().root();
+    let before = root();
+    fixture.expiry.state.lock().await.swept_ms = None;
+    fixture.expiry.state.lock().await.last_round = None;
+    fixture.clean_up().await;
+    assert_eq!(root(), before);
+
+    // This old row has something to clean up: a deadline without data.
+    let expire = |edit: &Edit<'_>| {
+        let long_ago = Timestamp::from_unix_ms(1);
+        let map = OrMapView::new(edit.entity);
+        let mut write = map.write(edit.dot, long_ago, 0);
+        write.expire(Some(u64::MAX).into()).finish()
+    };
+    let other = number + 1;
+    let set = |edit: &Edit<'_>| {
+        let map = OrMapView::new(edit.entity);
+        map.write(edit.dot, edit.time, 0).set("a", vec![1]).finish()
+    };
+    fixture.write(other, set).await;
+    fixture.write(other, expire).await;
+    fixture.write(other, delete).await;
+    for is_left in [true, false] {
+        fixture.clean_up().await;
+        let entity = fixture.write(other, |_| Vec::new()).await;
+        assert_eq!(entity.is_visible(), is_left);
+        let mut state = fixture.expiry.state.lock().await;
+        state.swept_ms = Some(0);
+        state.last_round = None;
     }
     fixture.expiry.store.close().await;
 }
@@ -322,36 +391,35 @@ async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
 }
 
 #[tokio::test]
-async fn a_deleted_counter_is_cleaned_up_and_its_external_counts_when_deletions_are_forgotten() {
+async fn a_deleted_counter_keeps_its_external_counts_until_its_deadline_is_forgotten() {
     let mut fixture = Fixture::new(u64::MAX).await;
-    let id = EntityId::new(Collection::Counters, "day").expect("a valid key");
-    for step in 0..3 {
-        let written =
-            crate::workers::worker::write(&fixture.expiry.store, id.clone(), move |edit| {
-                let counter = PnCounterView::new(edit.entity, 0);
-                let time = Timestamp::from_unix_ms(1);
-                let cells = match step {
-                    0 => counter.add(1, None, edit.dot, time),
-                    1 => counter.raise_tally("kiosk", 5, edit.dot, time),
-                    _ => Ok(counter.delete(edit.dot, time)),
-                };
-                cells.expect("the counts are small")
-            });
-        written.await.expect("the store is open");
-    }
-    for (remember_ms, cells) in [(u64::MAX, 1), (0, 0)] {
-        fixture.expiry.remember_deletions_ms = remember_ms;
-        for _ in 0..2 {
-            fixture.acknowledge();
-            fixture.expiry.round().await.expect("the round succeeds");
+    let id = |key| EntityId::new(Collection::Counters, key).expect("a valid key");
+    for (key, expires_ms) in [("sold", None), ("day", Some(2))] {
+        for step in 0..3 {
+            let written =
+                crate::workers::worker::write(&fixture.expiry.store, id(key), move |edit| {
+                    let counter = PnCounterView::new(edit.entity, 0);
+                    let time = Timestamp::from_unix_ms(1);
+                    let cells = match step {
+                        0 => counter.add(1, expires_ms, edit.dot, time),
+                        1 => counter.raise_tally("kiosk", 5, edit.dot, time),
+                        _ => Ok(counter.delete(edit.dot, time)),
+                    };
+                    cells.expect("the counts are small")
+                });
+            written.await.expect("the store is open");
         }
-        let entity = fixture
-            .expiry
-            .store
-            .snapshot()
-            .entity(&id)
-            .expect("the store can be read");
-        assert_eq!(entity.unwrap_or_default().digested().count(), cells);
+    }
+    // These are the cells of the external count and of the deadline.
+    for (remember_ms, cells) in [(u64::MAX, [2, 2]), (0, [2, 0])] {
+        fixture.expiry.remember_deletions_ms = remember_ms;
+        fixture.clean_up().await;
+        let stored = ["sold", "day"].map(|key| {
+            let entity = fixture.expiry.store.snapshot().entity(&id(key));
+            let entity = entity.expect("the store can be read").unwrap_or_default();
+            entity.digested().count()
+        });
+        assert_eq!(stored, cells);
     }
     fixture.expiry.store.close().await;
 }
