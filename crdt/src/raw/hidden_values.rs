@@ -13,14 +13,27 @@ use crate::raw::{Dot, MAX_CONFLICTS, Origin, Seq};
 const MAX_LISTED: usize = 128;
 const _: () = assert!(MAX_LISTED >= MAX_CONFLICTS);
 
-/// A hash of each name of a path. If two names have the same hash, a value stays without need.
-type PathHash = Vec<[u8; 2]>;
+/// If two names have the same hash, a value stays without need.
+type NameHash = [u8; 2];
+
+/// A hash of each name of a path. In their order, the paths below a path follow it directly.
+type PathHash = Vec<NameHash>;
 
 /// The conflicts of one entity, each with its write and its path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HiddenValues {
     values: BTreeSet<(Origin, Seq, PathHash)>,
     is_truncated: bool,
+    /// Only the edit that uses a version has these, so they are no part of it.
+    #[serde(skip)]
+    possible: Option<Box<PossibleDuplicates>>,
+}
+
+/// Each of the writes may have a value at each of the paths. A list of the pairs would be long.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct PossibleDuplicates {
+    writes: BTreeSet<Dot>,
+    paths: BTreeSet<PathHash>,
 }
 
 impl HiddenValues {
@@ -38,21 +51,22 @@ impl HiddenValues {
     /// Says that the write `duplicate` has stored the same values as `original`.
     pub fn add_duplicate(&mut self, original: Dot, duplicate: Dot) {
         let values: Vec<_> = self
-            .paths_of(original)
+            .paths_from(original, PathHash::new())
             .map(|path| (duplicate.replica.into(), duplicate.seq, path.clone()))
             .collect();
         self.values.extend(values);
+        if let Some(possible) = &mut self.possible
+            && possible.writes.contains(&original)
+        {
+            possible.writes.insert(duplicate);
+        }
     }
 
-    /// Says that each of these `writes` may be a duplicate of any value.
-    pub fn add_possible_duplicates(&mut self, writes: &BTreeSet<Dot>) {
-        let paths: BTreeSet<_> = self.values.iter().map(|(.., path)| path.clone()).collect();
-        for dot in writes {
-            let values = paths
-                .iter()
-                .map(|path| (dot.replica.into(), dot.seq, path.clone()));
-            self.values.extend(values);
-        }
+    /// Says that each of these `writes` may be a duplicate of any value that is listed now. It
+    /// replaces the writes of an earlier call.
+    pub fn add_possible_duplicates(&mut self, writes: BTreeSet<Dot>) {
+        let paths = self.values.iter().map(|(.., path)| path.clone()).collect();
+        self.possible = Some(Box::new(PossibleDuplicates { writes, paths }));
     }
 
     /// Returns true if the entity had no conflict.
@@ -81,23 +95,39 @@ impl HiddenValues {
             return false;
         }
         let path = hash(path);
-        self.paths_of(dot).any(|hidden| overlaps(hidden, &path))
+        has_overlap(&path, |first| self.paths_from(dot, first).next())
+            || self.possible.as_ref().is_some_and(|possible| {
+                possible.writes.contains(&dot)
+                    && has_overlap(&path, |first| possible.paths.range(first..).next())
+            })
     }
 
     /// Like [`Self::contains`], for any write. The empty path is the whole entity.
+    ///
+    /// It visits each value, so call it only for the short list of a version.
     pub(crate) fn may_overlap<'n>(&self, path: impl IntoIterator<Item = &'n str>) -> bool {
         let path = hash(path);
         let mut values = self.values.iter();
         self.is_truncated || values.any(|(.., hidden)| overlaps(hidden, &path))
     }
 
-    fn paths_of(&self, dot: Dot) -> impl Iterator<Item = &PathHash> {
+    /// Returns the paths of the write `dot` in their order, from `first` on.
+    fn paths_from(&self, dot: Dot, first: PathHash) -> impl Iterator<Item = &PathHash> {
         let write = (Origin::from(dot.replica), dot.seq);
         self.values
-            .range((write.0, write.1, PathHash::new())..)
+            .range((write.0, write.1, first)..)
             .take_while(move |(origin, seq, _)| (*origin, *seq) == write)
             .map(|(.., path)| path)
     }
+}
+
+/// Returns true if a sorted set has `path`, or a path above or below it. `search` returns the least
+/// path of the set that is not less than its argument.
+fn has_overlap<'a>(path: &[NameHash], search: impl Fn(PathHash) -> Option<&'a PathHash>) -> bool {
+    let mut parents = (0..path.len()).map(|depth| &path[..depth]);
+    search(path.to_vec()).is_some_and(|found| found.starts_with(path))
+        || parents
+            .any(|parent| search(parent.to_vec()).is_some_and(|found| found.as_slice() == parent))
 }
 
 fn overlaps(one: &PathHash, other: &PathHash) -> bool {
@@ -114,4 +144,33 @@ fn hash<'n>(path: impl IntoIterator<Item = &'n str>) -> PathHash {
         [bytes[0] ^ bytes[2], bytes[1] ^ bytes[3]]
     };
     path.into_iter().map(hash_name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+    use crate::raw::ReplicaId;
+
+    proptest! {
+        #[test]
+        fn a_search_finds_the_values_that_a_scan_finds(
+            values in vec((0..3_u64, vec("[ab]", 0..4)), 0..6),
+            possible in 0..4_u64,
+            (seq, path) in (0..3_u64, vec("[ab]", 0..4)),
+        ) {
+            let dot = |seq| Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq));
+            let mut hidden = HiddenValues::default();
+            for (seq, path) in &values {
+                hidden.insert(dot(*seq), path.iter().map(String::as_str));
+            }
+            hidden.add_possible_duplicates([dot(possible)].into());
+            let expected = values.iter().any(|(write, other)| {
+                (*write == seq || possible == seq)
+                    && (path.starts_with(other) || other.starts_with(&path))
+            });
+            prop_assert_eq!(hidden.contains(dot(seq), path.iter().map(String::as_str)), expected);
+        }
+    }
 }

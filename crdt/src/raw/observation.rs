@@ -71,8 +71,11 @@ impl Observation {
 
     /// Adds single writes, without the earlier writes of their replicas.
     pub fn extend(&mut self, dots: impl IntoIterator<Item = Dot>) {
-        self.dots
-            .extend(dots.into_iter().map(|dot| (dot.replica.into(), dot.seq)));
+        // Each edit of a request adds all earlier ones. They are sorted, so this needs no search.
+        let dots = dots
+            .into_iter()
+            .map(|dot| (Origin::from(dot.replica), dot.seq));
+        self.dots.append(&mut dots.collect());
     }
 
     /// Forgets single writes beyond a limit, so that the observation fits into a token.

@@ -55,7 +55,11 @@ impl Entity {
         let map = map.completed();
         let mut write = map.write(dot, time, 0);
         let entries = [&map.entries[..], &map.creations, &map.cancelled].concat();
-        write.cancel_values(&entries, |entry| map.cancelled.contains(entry));
+        let cancelled = map.cancelled.iter();
+        let cancelled: BTreeSet<_> = cancelled.map(|entry| (entry.key, entry.cell.dot)).collect();
+        write.cancel_values(&entries, |entry| {
+            cancelled.contains(&(entry.key, entry.cell.dot))
+        });
         for (path, _) in map.masks.iter().filter(|(_, mask)| mask.is_dirty) {
             write.write_mask(path, &[], false);
         }

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    OrMapView,
     keys::{MAP_CREATION_PREFIX, PATH_PREFIX, content, is_map_creation, is_nested, split_key},
     path::{self, Path},
     selection::Selection,
-    summary::{Chunk, ChunkSummary},
+    summary::Chunk,
 };
-use crate::raw::{Cell, Dot, Entity, Field, FieldKey};
+use crate::raw::{Cell, Dot, EDIT_MARKER_PREFIX, Entity, Field, FieldKey};
 
 impl FieldKey {
     /// Returns the path in a map to which the values, creations or masks under this key belong.
@@ -35,6 +36,15 @@ impl FieldKey {
     }
 }
 
+impl<'a> OrMapView<'a> {
+    /// Returns the fields of this view whose increments the write `dot` has changed.
+    pub fn counted_by(&self, dot: Dot) -> impl Iterator<Item = &'a str> {
+        self.single_slots(None)
+            .filter(move |stored| self.entity.cells_of(stored.key).any(|cell| cell.dot == dot))
+            .map(|stored| stored.name)
+    }
+}
+
 impl Entity {
     /// Returns true if a creation of the object at `path` is stored.
     #[must_use]
@@ -57,6 +67,25 @@ impl Entity {
             .collect()
     }
 
+    /// Returns the paths of the nested values and masks among `count` fields. These begin at
+    /// `first`, or else at the first nested one.
+    pub fn nested_paths(
+        &self,
+        first: Option<&FieldKey>,
+        count: usize,
+    ) -> impl Iterator<Item = Path<'_>> + use<'_> {
+        let start = FieldKey::Attribute(PATH_PREFIX.to_owned());
+        self.fields
+            .iter_from(first.unwrap_or(&start))
+            .take(count)
+            .filter(|(key, field)| {
+                is_nested(key)
+                    && !key.is_creation()
+                    && field.cells().any(|cell| content(cell).is_some())
+            })
+            .filter_map(|(key, _)| key.map_path())
+    }
+
     /// Returns the nested values, creations and masks at `path` and below it.
     pub(super) fn nested_fields(
         &self,
@@ -69,34 +98,50 @@ impl Entity {
     #[must_use]
     pub fn concurrent_fields(&self) -> Vec<(&FieldKey, &Field)> {
         self.find_fields(
-            |chunk| chunk.has_concurrent_cells,
-            |field| !field.conflicts().is_empty(),
+            |chunk| chunk.summary().has_concurrent_cells,
+            |_, field| !field.conflicts().is_empty(),
         )
+    }
+
+    /// Returns the markers of the offline edits that several nodes have applied. In a large entity,
+    /// it visits few other fields, however many conflicts they have.
+    pub fn duplicated_edit_markers(&self) -> impl Iterator<Item = &Field> {
+        let first = FieldKey::Attribute(EDIT_MARKER_PREFIX.to_owned());
+        let may_have_markers = |chunk: &Chunk| {
+            let least = &chunk.first().0;
+            least.is_edit_marker() || (*least <= first && first <= chunk.last().0)
+        };
+        let fields = self.find_fields(
+            |chunk| may_have_markers(chunk) && chunk.summary().has_concurrent_cells,
+            |key, field| !field.conflicts().is_empty() && key.is_edit_marker(),
+        );
+        fields.into_iter().map(|(_, field)| field)
     }
 
     /// Returns the dots in the causal contexts of all cells. In a large entity, it visits few cells
     /// that have none, such as edit markers.
     pub fn replaced_dots(&self) -> impl Iterator<Item = Dot> {
-        let has_context = |field: &Field| field.cells().any(|cell| !cell.seen.is_empty());
-        let fields = self.find_fields(|chunk| chunk.has_contexts, has_context);
+        let has_context =
+            |_: &FieldKey, field: &Field| field.cells().any(|cell| !cell.seen.is_empty());
+        let fields = self.find_fields(|chunk| chunk.summary().has_contexts, has_context);
         let cells = fields.into_iter().flat_map(|(_, field)| field.cells());
         cells.flat_map(|cell| cell.seen.iter())
     }
 
-    /// Returns the fields that match. `has_match` says whether a chunk has such a field.
+    /// Returns the fields that match. `has_match` says whether a chunk may have such a field.
     fn find_fields(
         &self,
-        has_match: impl Fn(&ChunkSummary) -> bool,
-        matches: impl Fn(&Field) -> bool,
+        has_match: impl Fn(&Chunk) -> bool,
+        matches: impl Fn(&FieldKey, &Field) -> bool,
     ) -> Vec<(&FieldKey, &Field)> {
-        let is_match = |(_, field): &(&FieldKey, &Field)| matches(field);
+        let is_match = |(key, field): &(&FieldKey, &Field)| matches(key, field);
         if !self.is_large() {
             return self.fields().filter(is_match).collect();
         }
         let mut fields = Vec::new();
         let mut chunks: Vec<&Chunk> = self.fields.root().into_iter().collect();
         while let Some(chunk) = chunks.pop() {
-            if has_match(chunk.summary()) {
+            if has_match(chunk) {
                 let entries = chunk.entries().iter().map(|(key, field)| (key, field));
                 fields.extend(entries.filter(is_match));
                 chunks.extend(chunk.children().iter().rev());

@@ -10,8 +10,8 @@ use super::{
     slot::Slot,
 };
 use crate::raw::{
-    CausalContext, Cell, Dot, EDIT_MARKER_PREFIX, Field, FieldCell, FieldKey, FieldOutcome,
-    HiddenValues, Observation, OfflineWrite, Origin, Rank, Timestamp, Value,
+    CausalContext, Cell, Dot, Field, FieldCell, FieldKey, FieldOutcome, HiddenValues, Observation,
+    OfflineWrite, Origin, Rank, Timestamp, Value,
 };
 
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
@@ -124,11 +124,8 @@ impl<'a> OrMapWrite<'a> {
 
     /// Returns true if the client has read another write of the offline edit that `dot` applied.
     fn has_read_duplicate(&self, observation: &Observation, dot: Dot) -> bool {
-        let is_marker = |name: &str| name.starts_with(EDIT_MARKER_PREFIX);
-        let mut fields = self.map.entity.concurrent_fields().into_iter();
-        fields.any(|(key, field)| {
-            key.attribute().is_some_and(is_marker)
-                && field.cells().any(|cell| cell.dot == dot)
+        self.map.entity.duplicated_edit_markers().any(|field| {
+            field.cells().any(|cell| cell.dot == dot)
                 && field
                     .cells()
                     .any(|cell| observation.has_read_write(cell.dot))

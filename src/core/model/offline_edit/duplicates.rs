@@ -17,7 +17,7 @@ use grapevine_crdt::raw::{
     ReplicaId, Seq,
 };
 
-use super::edit_marker::{dots, duplicated_markers};
+use super::edit_marker::dots;
 use crate::{Collection, collections::collection::Merging, data::register::marker, merged};
 
 /// The attribute of a contact with a marker for each write that has cancelled stale duplicates.
@@ -31,7 +31,7 @@ impl<'a> Duplicates<'a> {
         let mut by_dot = BTreeMap::new();
         // Most entities have no tombstone, and so no edit marker.
         if entity.is_garbage() {
-            for marker in duplicated_markers(entity) {
+            for marker in entity.duplicated_edit_markers() {
                 by_dot.extend(dots(marker).map(|dot| (dot, marker)));
             }
         }

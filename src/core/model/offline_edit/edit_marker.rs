@@ -13,16 +13,6 @@ pub(super) fn marker_name(id: Uuid) -> String {
     format!("{EDIT_MARKER_PREFIX}{}", id.simple())
 }
 
-/// Returns the markers of the edits that several nodes have applied.
-pub(super) fn duplicated_markers(entity: &Entity) -> impl Iterator<Item = &Field> {
-    let fields = entity.concurrent_fields().into_iter();
-    fields.filter_map(|(key, field)| {
-        key.attribute()?
-            .starts_with(EDIT_MARKER_PREFIX)
-            .then_some(field)
-    })
-}
-
 pub(super) fn dots(field: &Field) -> impl Iterator<Item = Dot> {
     field.cells().map(|cell| cell.dot)
 }

@@ -12,7 +12,7 @@ use uuid::Version;
 use super::{
     EditOutcome, MergeContext, OfflineEdit,
     duplicates::Duplicates,
-    edit_marker::{dots, duplicated_markers, find, marker_name},
+    edit_marker::{dots, find, marker_name},
 };
 use crate::{Mutation, data::register::marker};
 
@@ -36,8 +36,10 @@ struct MarkedWrites<'a> {
 impl MarkedWrites<'_> {
     fn iter(&self) -> impl Iterator<Item = Dot> {
         let earlier = self.entity.attributes_in(self.seen.clone());
-        let duplicates =
-            duplicated_markers(self.entity).filter(|marker| self.is_observed_duplicate(marker));
+        let duplicates = self
+            .entity
+            .duplicated_edit_markers()
+            .filter(|marker| self.is_observed_duplicate(marker));
         earlier
             .map(|(_, marker)| marker)
             .chain(duplicates)
@@ -179,7 +181,7 @@ impl OfflineEdit {
                     && cell.bytes().is_some()
                     && (read_time == Timestamp::ZERO || cell.rank.time() <= read_time)
             });
-            hidden.add_possible_duplicates(&repeated.map(|(_, cell)| cell.dot).collect());
+            hidden.add_possible_duplicates(repeated.map(|(_, cell)| cell.dot).collect());
         }
         if hidden.is_truncated() {
             hidden.append(current());

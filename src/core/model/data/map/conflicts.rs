@@ -1,7 +1,10 @@
 //! The conflicts of a map: the live writes that are not visible (rule 12). An absent map can have
 //! some too.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
 
 use grapevine_crdt::raw::{
     Cell, Dot, Entity, FieldKey, HiddenValues, LazyOrMap, OrMapView, OrMapWrite, Path,
@@ -21,6 +24,9 @@ use crate::{
 /// The time at which the index of conflicts reads a map. Nothing has expired at this time, so the
 /// index does not depend on the clock.
 const BEFORE_ANY_EXPIRY_MS: u64 = 0;
+
+/// The number of stored fields with which [`has_nearby_conflict`] begins.
+const FIRST_SEARCH_FIELDS: usize = 8;
 
 /// Returns true if an entity of any collection belongs into the index of conflicts.
 #[must_use]
@@ -70,9 +76,30 @@ pub fn has_conflicts_after(
         .chain(changed)
         .collect();
     // Only `paths` have changed. If no old conflict was under `paths`, all of them still exist. If
-    // some were under `paths`, only a full check shows whether others remain.
+    // some were under `paths`, we must search for another one.
     has_hidden_writes(&new, &paths)
-        || (had_conflicts && (!has_hidden_writes(&old, &paths) || has_conflicts(after)))
+        || (had_conflicts
+            && (!has_hidden_writes(&old, &paths)
+                || has_nearby_conflict(after, &new, keys)
+                || has_conflicts(after)))
+}
+
+/// Searches a growing part of a map: behind the changed `keys`, and at its beginning. Otherwise
+/// each write of a batch that settles the conflicts one by one would read the whole map. False
+/// means that the rest of the map may still have one.
+fn has_nearby_conflict(entity: &Entity, state: &LazyOrMap<'_>, keys: &BTreeSet<FieldKey>) -> bool {
+    let changed = keys
+        .iter()
+        .find(|key| !key.is_creation() && key.map_path().is_some_and(|path| !path.is_field()));
+    iter::successors(Some(FIRST_SEARCH_FIELDS), |count| Some(count * 4))
+        // A search that finds nothing must cost less than the full check after it.
+        .take_while(|count| count * 8 <= entity.field_count())
+        .any(|count| {
+            let paths = entity
+                .nested_paths(changed, count)
+                .chain(entity.nested_paths(None, count));
+            has_hidden_writes(state, &paths.collect())
+        })
 }
 
 /// The result does not depend on the time, so expired data counts as live.
@@ -111,16 +138,24 @@ fn hidden_values<'a>(conflicts: impl Iterator<Item = LostValue<'a>>) -> HiddenVa
     hidden
 }
 
-/// Returns true if two values are equal at a path. If the path leads through something that is no
-/// object, it compares that: an edit inside a removed object must not show in a new one.
-fn is_same_at<'n>(old: &Value, new: &Value, mut names: impl Iterator<Item = &'n str>) -> bool {
-    match names.next().filter(|_| old.is_object() && new.is_object()) {
-        Some(name) => match (old.get(name), new.get(name)) {
-            (Some(old), Some(new)) => is_same_at(old, new, names),
-            (old, new) => old == new,
-        },
-        None => old == new,
+/// Returns the parts of two values that say whether `path` has changed, and the path of these
+/// parts. If `path` leads through something that is no object, that decides: an edit inside a
+/// removed object must not show in a new one.
+fn deciding_values<'a, 'v>(
+    old: &'v Value,
+    new: &'v Value,
+    path: &Path<'a>,
+) -> (Path<'a>, Option<&'v Value>, Option<&'v Value>) {
+    let mut reached = Path::from(path.field());
+    let mut values = (Some(old), Some(new));
+    for name in path.names().skip(1) {
+        let (Some(Value::Object(old)), Some(Value::Object(new))) = values else {
+            break;
+        };
+        values = (old.get(name), new.get(name));
+        reached = reached.join(name);
     }
+    (reached, values.0, values.1)
 }
 
 /// The hidden writes of a map at one time.
@@ -294,6 +329,8 @@ impl<'a> MapConflicts<'a> {
     /// whose visible value does not change (rule 14).
     pub(super) fn unchanged_by(&self, map: &OrMapView<'_>, fields: &Patch) -> HiddenValues {
         let mut values = BTreeMap::new();
+        // One large value can decide about many conflicts, so it is compared only once.
+        let mut results = BTreeMap::new();
         let mut staying = hidden_values(self.iter().filter(|lost| {
             let name = lost.path.field();
             let [old, new] = values.entry(name).or_insert_with(|| {
@@ -301,11 +338,14 @@ impl<'a> MapConflicts<'a> {
                 [field_value(map, name, self.now_ms), new]
                     .map(|value| value.map(|value| (value.is_object(), value.into_json())))
             });
-            let is_same = match (old, new) {
+            let is_same = match (&*old, &*new) {
                 (Some((true, old)), Some((true, new))) => {
-                    is_same_at(old, new, lost.path.names().skip(1))
+                    let (path, old, new) = deciding_values(old, new, &lost.path);
+                    *results.entry(path).or_insert_with(|| old == new)
                 }
-                (old, new) => old == new,
+                (old, new) => *results
+                    .entry(Path::from(name))
+                    .or_insert_with(|| old == new),
             };
             is_same && lost.write.is_some_and(|write| !write.entry.is_creation())
         }));
@@ -357,13 +397,10 @@ impl<'a> MapConflicts<'a> {
                 other.path != lost.path || other.values().0 != conflict.lost.value
             }));
         if conflict.id != id {
-            let is_hidden = |dot| {
-                self.writes
-                    .iter()
-                    .any(|write| write.path == lost.path && write.entry.cell.dot == dot)
-            };
+            let at_path = self.writes.iter().filter(|write| write.path == lost.path);
+            let hidden: BTreeSet<_> = at_path.map(|write| write.entry.cell.dot).collect();
             for entry in map.writes(lost.path.field(), self.now_ms) {
-                if !is_hidden(entry.cell.dot) {
+                if !hidden.contains(&entry.cell.dot) {
                     staying.insert(entry.cell.dot, entry.path().names());
                 }
             }

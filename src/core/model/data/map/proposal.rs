@@ -46,10 +46,8 @@ impl ProposedRecord {
                 record.insert(entry);
             }
         }
-        for (key, _) in after.cells().filter(|(_, cell)| cell.dot == dot) {
-            if let (Some(name), None) = (key.map_field(), key.map_path())
-                && map.increments(name, now_ms).is_some()
-            {
+        for name in map.counted_by(dot) {
+            if map.increments(name, now_ms).is_some() {
                 record.fields.insert(name.to_owned());
                 record.values.insert(pointer(name));
             }
