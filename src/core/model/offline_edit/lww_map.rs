@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, OfflineWrite, Value as CellValue,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, OfflineWrite, Value as CellValue,
 };
 
 use super::{
@@ -83,6 +83,8 @@ fn unseen(entity: &Entity, seen: &CausalContext) -> impl Iterator<Item = Dot> {
 /// back. This replica knows of the deletion, so others may have garbage-collected the hidden
 /// fields. The entity must look the same on every node, whether the node still has them or not.
 pub fn restore_hidden(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
+    let keys = cells.iter().map(|cell| cell.field.clone());
+    let indexes: BTreeMap<FieldKey, usize> = keys.zip(0..).collect();
     for (key, field) in entity.fields() {
         if key.attribute().is_none() || field.cells().all(|cell| cell.value == CellValue::Tombstone)
         {
@@ -90,8 +92,8 @@ pub fn restore_hidden(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
         }
         // The deletion had seen these cells.
         let seen = field.seen();
-        if let Some(written) = cells.iter_mut().find(|cell| cell.field == *key) {
-            written.cell.seen.merge(&seen);
+        if let Some(&index) = indexes.get(key) {
+            cells[index].cell.seen.merge(&seen);
             continue;
         }
         let winner = field.winner();

@@ -9,7 +9,10 @@
 //!
 //! Law: the cell for an author changes nothing else that the contact shows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, Rank, Value,
@@ -60,11 +63,35 @@ pub fn add_author(entity: &Entity, cells: &mut Vec<FieldCell>, author: &str) {
 /// Returns the author of the write `dot`; `None` if the write had no access token.
 #[must_use]
 pub(crate) fn author_of(entity: &Entity, dot: Dot) -> Option<String> {
-    authors(entity).remove(&dot).or_else(|| {
-        let mut markers = entity.attributes(MARKER_PREFIX);
-        let (name, _) = markers.find(|(_, field)| field.cells().any(|cell| cell.dot == dot))?;
-        name.strip_prefix(MARKER_PREFIX).map(str::to_owned)
-    })
+    Authors::new(entity).get(dot)
+}
+
+/// The authors of all writes to a contact. They are decoded once, at their first use.
+pub(super) struct Authors<'a> {
+    entity: &'a Entity,
+    names: OnceCell<BTreeMap<Dot, String>>,
+}
+
+impl<'a> Authors<'a> {
+    pub(super) const fn new(entity: &'a Entity) -> Self {
+        let names = OnceCell::new();
+        Self { entity, names }
+    }
+
+    /// Like [`author_of`].
+    pub(super) fn get(&self, dot: Dot) -> Option<String> {
+        let names = self.names.get_or_init(|| {
+            let mut names = authors(self.entity);
+            for (name, marker) in self.entity.attributes(MARKER_PREFIX) {
+                for cell in marker.cells() {
+                    let author = || name[MARKER_PREFIX.len()..].to_owned();
+                    names.entry(cell.dot).or_insert_with(author);
+                }
+            }
+            names
+        });
+        names.get(&dot).cloned()
+    }
 }
 
 fn authors(entity: &Entity) -> BTreeMap<Dot, String> {

@@ -22,7 +22,7 @@ pub use grapevine_model::conflict::{Conflict, ConflictPosition, Settlement, Vers
 use serde_json::{Value as Json, json};
 
 use super::{
-    authors::author_of,
+    authors::Authors,
     moved_conflicts::{self, LostValue},
 };
 use crate::fields::{
@@ -40,8 +40,9 @@ use crate::fields::{
 #[must_use]
 pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
     let entries = Entry::read_combined(entity);
+    let authors = Authors::new(entity);
     distinct(&lost_values(entity))
-        .map(|value| describe(entity, &entries, value))
+        .map(|value| describe(entity, &authors, &entries, value))
         .collect()
 }
 
@@ -68,9 +69,10 @@ pub(crate) fn lost_values(entity: &Entity) -> Vec<LostValue> {
         return Vec::new();
     }
     let entries = Entry::read_combined(entity);
+    let authors = Authors::new(entity);
     let mut found: Vec<_> = entries
         .iter()
-        .flat_map(|entry| lost_in_entry(entity, entry))
+        .flat_map(|entry| lost_in_entry(entity, &authors, entry))
         .collect();
     for (key, field) in entity.concurrent_fields() {
         let Some(name) = key.attribute().filter(|name| !is_bookkeeping(name)) else {
@@ -88,7 +90,7 @@ pub(crate) fn lost_values(entity: &Entity) -> Vec<LostValue> {
                     membership.former.is_some() || field.winner().bytes().is_some()
                 });
             if !is_copy && !is_line_of_element(name, cell) {
-                found.extend(lost_value(entity, name, name, cell));
+                found.extend(lost_value(entity, &authors, name, name, cell));
             }
         }
     }
@@ -96,31 +98,43 @@ pub(crate) fn lost_values(entity: &Entity) -> Vec<LostValue> {
     let mut winners = BTreeMap::new();
     found.retain(|value| {
         let winner = winners.entry(value.attribute.clone()).or_insert_with(|| {
-            visible_version(entity, &entries, value).filter(|winner| !winner.value.is_null())
+            visible_version(entity, &authors, &entries, value)
+                .filter(|winner| !winner.value.is_null())
         });
         winner
             .as_ref()
             .is_none_or(|winner| winner.value != json_value(&value.attribute, &value.bytes))
     });
-    found.sort_by_key(LostValue::position);
+    found.sort_by_cached_key(LostValue::position);
     found.dedup_by_key(|value| value.position());
     found
 }
 
-fn lost_value(entity: &Entity, attribute: &str, source: &str, cell: &Cell) -> Option<LostValue> {
+fn lost_value(
+    entity: &Entity,
+    authors: &Authors<'_>,
+    attribute: &str,
+    source: &str,
+    cell: &Cell,
+) -> Option<LostValue> {
     Some(LostValue {
         bytes: offered_value(entity, source, cell)?,
         attribute: attribute.to_owned(),
         source: source.to_owned(),
         rank: cell.rank,
         dot: cell.dot,
-        author: author_of(entity, cell.dot),
+        author: authors.get(cell.dot),
     })
 }
 
-fn describe(entity: &Entity, entries: &[Entry<'_>], value: &LostValue) -> Conflict {
+fn describe(
+    entity: &Entity,
+    authors: &Authors<'_>,
+    entries: &[Entry<'_>],
+    value: &LostValue,
+) -> Conflict {
     let (field, element) = split_named(&value.attribute, core::iter::once(&value.bytes[..]));
-    let winner = visible_version(entity, entries, value);
+    let winner = visible_version(entity, authors, entries, value);
     Conflict {
         id: value.position().id_beside(winner.as_ref()),
         position: value.position(),
@@ -139,17 +153,22 @@ fn describe(entity: &Entity, entries: &[Entry<'_>], value: &LostValue) -> Confli
 }
 
 /// Returns the write that is shown in the place of `lost`.
-fn visible_version(entity: &Entity, entries: &[Entry<'_>], lost: &LostValue) -> Option<Version> {
+fn visible_version(
+    entity: &Entity,
+    authors: &Authors<'_>,
+    entries: &[Entry<'_>],
+    lost: &LostValue,
+) -> Option<Version> {
     let name = &lost.attribute;
     if let Some(entry) = find_entry(entries, name) {
         return Some(Version {
             value: json_value(name, &entry.value().unwrap_or_default()),
-            ..read_version(entity, name, entry.label_source().field.winner())
+            ..read_version(authors, name, entry.label_source().field.winner())
         });
     }
     let winner = stored_field(entity, name)?.winner();
     // A tombstone that hides no cell may be garbage-collected on other nodes.
-    (winner.bytes().is_some() || lost.has_cell(entity)).then(|| read_version(entity, name, winner))
+    (winner.bytes().is_some() || lost.has_cell(entity)).then(|| read_version(authors, name, winner))
 }
 
 /// Returns true for the vCard line from which an element was read. The element has the conflict, if
@@ -169,14 +188,20 @@ fn find_entry<'e, 'a>(entries: &'e [Entry<'a>], attribute: &str) -> Option<&'e E
 }
 
 /// Lists the cells that lost in an entry or in its twins, and the twins whose labels lost.
-fn lost_in_entry(entity: &Entity, entry: &Entry<'_>) -> Vec<LostValue> {
+fn lost_in_entry(entity: &Entity, authors: &Authors<'_>, entry: &Entry<'_>) -> Vec<LostValue> {
     let mut found = Vec::new();
     for twin in entry.with_twins() {
         let label = twin
             .has_other_label(entry.label_source())
             .then(|| twin.field.winner());
         for cell in twin.lost.iter().copied().chain(label) {
-            found.extend(lost_value(entity, entry.attribute, twin.attribute, cell));
+            found.extend(lost_value(
+                entity,
+                authors,
+                entry.attribute,
+                twin.attribute,
+                cell,
+            ));
         }
     }
     found
@@ -208,15 +233,16 @@ pub fn settle(
         .find(|value| value.position().has_id(id))?
         .clone();
     let entries = Entry::read_all(entity);
-    let conflict = describe(entity, &entries, &lost);
+    let authors = Authors::new(entity);
+    let conflict = describe(entity, &authors, &entries, &lost);
     staying.retain(|other| {
         other.attribute != lost.attribute
             || json_value(&other.attribute, &other.bytes) != conflict.lost.value
     });
     let entry = find_entry(&entries, &lost.attribute);
     let name = entry.map_or(&*lost.attribute, |entry| entry.attribute);
-    let visible =
-        stored_field(entity, name).and_then(|field| lost_value(entity, name, name, field.winner()));
+    let visible = stored_field(entity, name)
+        .and_then(|field| lost_value(entity, &authors, name, name, field.winner()));
     let value = match settlement {
         Settlement::Choose => {
             // If the visible value has changed, the person has not decided against it.
@@ -231,19 +257,19 @@ pub fn settle(
         None => with_edit_time(entity, map.unset(name, dot, time)),
     };
     complete_write(entity, &entries, &mut cells, None);
-    moved_conflicts::cancel_moved(entity, &mut cells, &lost, dot);
+    moved_conflicts::cancel_moved(entity, &mut cells, &[lost], dot);
     moved_conflicts::keep(entity, &mut cells, staying);
     Some(cells)
 }
 
-fn read_version(entity: &Entity, attribute: &str, cell: &Cell) -> Version {
+fn read_version(authors: &Authors<'_>, attribute: &str, cell: &Cell) -> Version {
     Version {
         value: cell
             .bytes()
             .map_or(Json::Null, |bytes| json_value(attribute, bytes)),
         deleted: cell.value == Value::Tombstone,
         replica: cell.dot.replica,
-        author: author_of(entity, cell.dot),
+        author: authors.get(cell.dot),
         at: cell.rank.time(),
     }
 }

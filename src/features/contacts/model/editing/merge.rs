@@ -201,11 +201,11 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
     let mut cells = with_edit_time(entity, cells.chain(note).collect());
     complete_write(entity, &entries, &mut cells, None);
     // The conflicts that came with the other contact leave with it. All others stay.
-    for (value, _) in moved_conflicts::read_all(entity) {
-        if value.is_merged_from(other_id) {
-            moved_conflicts::cancel_moved(entity, &mut cells, &value, stamp.dot);
-        }
-    }
+    let moved = moved_conflicts::read_all(entity).map(|(value, _)| value);
+    let leaving: Vec<_> = moved
+        .filter(|value| value.is_merged_from(other_id))
+        .collect();
+    moved_conflicts::cancel_moved(entity, &mut cells, &leaving, stamp.dot);
     let mut staying = lost_values(entity);
     staying.retain(|value| !value.is_merged_from(other_id));
     moved_conflicts::keep(entity, &mut cells, staying);

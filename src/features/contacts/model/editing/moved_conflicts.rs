@@ -8,7 +8,7 @@
 //! A write that stores the other values again moves conflicts in the same way, for example one that
 //! restores a contact. A merge moves them to the remaining contact.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, HiddenValues, MAX_CONFLICTS,
@@ -105,37 +105,51 @@ pub(crate) fn written<'a>(cells: &'a [FieldCell], attribute: &str) -> Option<&'a
     Some(&found?.cell)
 }
 
-/// A write has one cell for each field.
-fn put(cells: &mut Vec<FieldCell>, cell: FieldCell) {
-    cells.retain(|other| other.field != cell.field);
-    cells.push(cell);
+/// Like [`written`], for many searches.
+fn by_attribute(cells: &[FieldCell]) -> BTreeMap<&str, &Cell> {
+    cells
+        .iter()
+        .filter_map(|cell| Some((cell.field.attribute()?, &cell.cell)))
+        .collect()
+}
+
+/// Replaces the cells of these fields; `None` removes one. A write has one cell for each field.
+fn replace(cells: &mut Vec<FieldCell>, changes: BTreeMap<FieldKey, Option<FieldCell>>) {
+    cells.retain(|cell| !changes.contains_key(&cell.field));
+    cells.extend(changes.into_values().flatten());
 }
 
 /// Cancels the moved conflicts of the attributes in `cells`. A writer that has not read the whole
 /// entity cancels only those that it had `seen`.
 pub(crate) fn settle(entity: &Entity, cells: &mut Vec<FieldCell>, seen: Option<&CausalContext>) {
+    let written = by_attribute(cells);
+    let mut markers = BTreeMap::new();
     for (value, field) in read_all(entity) {
-        if let Some(cell) = written(cells, &value.attribute)
+        if let Some(cell) = written.get(&*value.attribute)
             && seen.is_none_or(|seen| seen.covers(value.dot) || seen.covers(field.winner().dot))
         {
-            let marker = value.marker(field, cell.dot);
-            put(cells, marker);
+            markers.insert(value.key(), Some(value.marker(field, cell.dot)));
         }
     }
+    replace(cells, markers);
 }
 
-/// Lets the `cells` of the write `dot` cancel `value`, if it has moved.
+/// Lets the `cells` of the write `dot` cancel those of `values` that have moved.
 pub(super) fn cancel_moved(
     entity: &Entity,
     cells: &mut Vec<FieldCell>,
-    value: &LostValue,
+    values: &[LostValue],
     dot: Dot,
 ) {
-    if let Some(field) = entity.field(&value.key())
-        && field.winner().bytes().is_some()
-    {
-        put(cells, value.marker(field, dot));
+    let mut markers = BTreeMap::new();
+    for value in values {
+        if let Some(field) = entity.field(&value.key())
+            && field.winner().bytes().is_some()
+        {
+            markers.insert(value.key(), Some(value.marker(field, dot)));
+        }
     }
+    replace(cells, markers);
 }
 
 /// Changes the `cells` of a write so that these `values` are conflicts after it.
@@ -148,20 +162,22 @@ pub(crate) fn keep(entity: &Entity, cells: &mut Vec<FieldCell>, values: Vec<Lost
     }
     let after = merged(entity, cells);
     let removed = entity.removed();
+    let mut changes = BTreeMap::new();
     for value in values {
         let key = value.key();
-        cells.retain(|cell| cell.field != key);
         let field = entity.field(&key);
         // A cell that a removal covers may be garbage-collected on other nodes.
         let has_moved = field
             .map(Field::winner)
             .is_some_and(|cell| cell.bytes().is_some() && !removed.covers(cell.dot));
-        if !has_moved && !value.has_cell(&after) {
+        let cell = (!has_moved && !value.has_cell(&after)).then(|| {
             let bytes = Value::Bytes(encode_value(FORMAT, &value));
             let seen = field.map_or_default(Field::seen);
-            cells.push(FieldCell::new(key, value.rank, dot, seen, bytes));
-        }
+            FieldCell::new(key.clone(), value.rank, dot, seen, bytes)
+        });
+        changes.insert(key, cell);
     }
+    replace(cells, changes);
 }
 
 /// Keeps the [`unchanged_conflicts`] of `before`.
@@ -199,11 +215,10 @@ pub(crate) fn limit(entity: &Entity, cells: &mut Vec<FieldCell>) {
     }
     let after = merged(entity, cells);
     let mut values = lost_values(&after);
-    values.retain(|value| written(cells, &value.attribute).is_some());
+    let written = by_attribute(cells);
+    values.retain(|value| written.contains_key(&*value.attribute));
     let (staying, excess) = split_at_limit(values.clone(), cells[0].cell.dot);
-    for value in excess {
-        cancel([entity, &after], cells, &value, &values);
-    }
+    cancel([entity, &after], cells, &excess, &values);
     keep(entity, cells, staying);
 }
 
@@ -238,11 +253,10 @@ pub(super) fn complete_edit(
     let remaining = lost_values(&after);
     // An edit that brings a deleted contact back also brings back its conflicts.
     let mut values = [lost_values(&before_deletion(entity)), remaining.clone()].concat();
-    values.retain(|value| written(cells, &value.attribute).is_some());
+    let written = by_attribute(cells);
+    values.retain(|value| written.contains_key(&*value.attribute));
     let (settled, staying): (Vec<_>, Vec<_>) = values.into_iter().partition(|value| {
-        let is_removed = written(cells, &value.attribute)
-            .and_then(Cell::bytes)
-            .is_none();
+        let is_removed = written[&*value.attribute].bytes().is_none();
         if hidden.contains(value.dot, [&*value.attribute]) {
             is_removed
         } else {
@@ -250,44 +264,52 @@ pub(super) fn complete_edit(
         }
     });
     let (staying, excess) = split_at_limit(staying, cells[0].cell.dot);
-    for value in settled.into_iter().chain(excess) {
-        cancel([entity, &after], cells, &value, &remaining);
-    }
+    cancel(
+        [entity, &after],
+        cells,
+        &[settled, excess].concat(),
+        &remaining,
+    );
     keep(entity, cells, staying);
 }
 
-/// Lets `cells` cancel a value that is left in `after` only because of its causal context. Other
-/// cells of its replica may go with it, if they are among the `conflicts` and so can move.
+/// Lets `cells` cancel `values`, which are left in `after` only because of their causal contexts.
+/// Other cells of their replicas may go with them, if they are among the `conflicts` and so can
+/// move.
 fn cancel(
     [entity, after]: [&Entity; 2],
     cells: &mut Vec<FieldCell>,
-    value: &LostValue,
+    values: &[LostValue],
     conflicts: &[LostValue],
 ) {
     let dot = cells[0].cell.dot;
-    cancel_moved(entity, cells, value, dot);
-    let Some(field) = stored_field(after, &value.source) else {
-        return;
-    };
-    let can_move = |cell: &Cell| {
-        conflicts
-            .iter()
-            .any(|other| other.dot == cell.dot && other.source == value.source)
-    };
-    let replaced: Vec<_> = field
-        .cells()
-        .filter(|cell| cell.dot.replica == value.dot.replica && cell.dot <= value.dot)
-        .collect();
-    if replaced
+    cancel_moved(entity, cells, values, dot);
+    let movable: BTreeSet<_> = conflicts
         .iter()
-        .all(|cell| cell.is_marker() || can_move(cell))
-        && let Some(new) = cells
-            .iter_mut()
-            .find(|cell| cell.field.attribute() == Some(&value.source))
-    {
-        for cell in replaced {
-            new.cell.seen.merge(&cell.seen);
-            new.cell.seen.insert(cell.dot);
+        .map(|value| (&*value.source, value.dot))
+        .collect();
+    let mut written: BTreeMap<&str, &mut Cell> = cells
+        .iter_mut()
+        .filter_map(|FieldCell { field, cell }| Some((field.attribute()?, cell)))
+        .collect();
+    for value in values {
+        let source = &*value.source;
+        let (Some(field), Some(new)) = (stored_field(after, source), written.get_mut(source))
+        else {
+            continue;
+        };
+        let replaced: Vec<_> = field
+            .cells()
+            .filter(|cell| cell.dot.replica == value.dot.replica && cell.dot <= value.dot)
+            .collect();
+        if replaced
+            .iter()
+            .all(|cell| cell.is_marker() || movable.contains(&(source, cell.dot)))
+        {
+            for cell in replaced {
+                new.seen.merge(&cell.seen);
+                new.seen.insert(cell.dot);
+            }
         }
     }
 }
