@@ -2,12 +2,14 @@
 //! balancer.
 //!
 //! The tests of `balancer` and `nemesis` need more than a compiler, and scripts in `.ci` run them.
-//! Three modules need Linux: `lock` reads `/proc`, `nemesis` uses network namespaces, and `sick`
-//! preloads a library.
+//! Four modules need Linux: `costs` and `lock` read `/proc`, `nemesis` uses network namespaces, and
+//! `sick` preloads a library.
 
 use grapevine_test_support as support;
 
 mod balancer;
+#[cfg(target_os = "linux")]
+mod costs;
 mod crashes;
 mod disks;
 mod leases;

@@ -10,7 +10,9 @@ use grapevine_crdt::raw::{
 };
 use grapevine_model::{Claim, EntityCells, EntityId, Mutation, Op, PartitionState};
 
-use super::{Edit, WriteBatch, merge::LoadedEntity, origin::CellOrigin};
+use super::{
+    Edit, WriteBatch, merge::LoadedEntity, origin::CellOrigin, replace::MAX_ASSERTED_BYTES,
+};
 use crate::{Rows, StoreError, StoredEntity, require_intact, rows::require};
 
 /// A local write that has its dot and its time, but no cells yet. If it is dropped, the next write
@@ -123,6 +125,7 @@ impl WriteBatch<'_> {
         debug_assert!(
             merged
                 .as_ref()
+                .filter(|_| stored.row_bytes <= MAX_ASSERTED_BYTES)
                 .is_none_or(|merged| *merged == grapevine_model::merged(&stored.entity, &cells))
         );
 

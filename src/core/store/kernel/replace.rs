@@ -20,9 +20,9 @@ use crate::{
     read_entity, row_format,
 };
 
-/// A debug build encodes a row again to check it, up to this size. With a longer row, the check
-/// would cost far more than the write.
-const MAX_ASSERTED_BYTES: usize = 32 * 1024;
+/// A debug build merges and encodes a row again to check it, up to this size. With a longer row,
+/// the check would cost far more than the write.
+pub(super) const MAX_ASSERTED_BYTES: usize = 32 * 1024;
 
 /// The stored rows about an entity before it changes.
 #[derive(Debug, Default)]
