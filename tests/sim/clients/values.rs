@@ -4,6 +4,7 @@ use grapevine_crdt::raw::{Fence, FieldCell, OrMapView};
 use grapevine_model::{
     Collection, EntityId, kv,
     map::{FieldValue, MapEdit, Patch},
+    merged,
     set::{self, SetKey},
 };
 use grapevine_store::Edit;
@@ -131,7 +132,8 @@ impl ValueChange {
                 Self::Set(_) | Self::Delete | Self::Expire(_) | Self::Sweep
             )
         {
-            return map_edit(edit).whole(&cells);
+            let after = merged(edit.entity, &cells);
+            return MapEdit::new(&after, edit.dot, edit.time, edit.time.unix_ms()).whole();
         }
         cells
     }
@@ -162,7 +164,7 @@ impl ValueChange {
             }
             // The nodes must converge even if a clean-up does not wait for the other members.
             Self::Sweep | Self::SweepMap => {
-                OrMapView::new(entity).clean_up(edit.vector, now_ms, dot, time)
+                OrMapView::new(entity).clean_up(edit.vector, &[].into(), now_ms, dot, time)
             }
             Self::SetField(field, value) => {
                 let value = Some(FieldValue::Json(value.into()));
