@@ -1,5 +1,6 @@
 """A guard shows the roles that count, and no write gives a role that it does not name."""
 
+import contextlib
 import time
 import uuid
 from urllib.parse import quote
@@ -7,7 +8,7 @@ from urllib.parse import quote
 import pytest
 import redis
 
-from support.nodes import host_and_port
+from support.nodes import ENVIRONMENT, Node, host_and_port
 from support.tools import run
 
 KEY = "users/ann/lists/7"
@@ -16,19 +17,23 @@ BOB = "sub:bob"
 
 
 @pytest.fixture
-def start(program, start_node, settings, issuer, tmp_path):
+def start(program, settings, issuer, tmp_path):
     """Starts a node whose token is that of an admin. Its attribute `bob` has Bob's JWT."""
     token = tmp_path / "token"
     run(program, "token", "generate", "--out", token)
 
     def start(name):
         more = {"jwt_share": "users/*/lists/*/", "redis": "127.0.0.1:0", "first_token_file": token}
-        node = start_node(name, **settings | more)
+        node = Node(program, tmp_path, name, **settings | more)
+        nodes.callback(node.kill)
+        # It serves at once. `/readyz` would first wait for a cluster that may still call it.
+        node.start(env=ENVIRONMENT)
         node.token = token.read_text().strip()
         node.bob = node.with_token(issuer.token("bob"))
         return node
 
-    return start
+    with contextlib.ExitStack() as nodes:
+        yield start
 
 
 @pytest.fixture
@@ -91,7 +96,7 @@ def test_each_read_shows_a_revocation_that_a_later_role_had_not_seen(revoked):
     assert change["value"]["fields"]["members"] == members
     with redis.Redis(*host_and_port(node.redis), password=node.token) as client:
         assert client.hget(KEY, "members") == b'{"sub:bob":"none"}'
-    lost = [(item["lost"]["value"], item["shown"]["value"]) for item in conflicts(node)]
+    lost = [(item["value"], item["shown"]["value"]) for item in conflicts(node)]
     assert ("read", "none") in lost
     assert node.call("GET", "/v1/conflicts").json()["items"] == conflicts(node)
     tag = node.call("GET", GUARD).headers["ETag"]
@@ -175,4 +180,4 @@ def test_a_new_guard_has_no_hidden_grant_and_keeps_a_hidden_revocation(node, tmp
     assert role(node) == (None if hidden == "write" else "none")
     if way != "choose":
         assert node.call("GET", GUARD).json()["members"]["sub:cy"] == "read"
-    assert all(item["lost"]["value"] != "write" for item in conflicts(node))
+    assert all(item["value"] != "write" for item in conflicts(node))

@@ -41,4 +41,4 @@ def test_hidden_revocations_emptied_maps_and_baselines_keep_their_meaning(
     unpacked(new_home("shop"), folder).serve(**FREE_PORTS)
     eventually(lambda: hub.call("GET", "/v1/counters/sales").json()["value"], 1)
     hub.stop()
-    office.run("verify")
+    office.run("verify", "--data", office.data)
