@@ -102,8 +102,8 @@ fn every_command_refuses_an_old_backup_or_bundle() {
 
 #[tokio::test]
 async fn an_old_peer_is_refused_with_its_protocol_version() {
-    // Those of 0.2.0, 0.3.0, 0.4.0 and 0.7.0.
-    for version in [9, 13, 14, 16] {
+    // Those of 0.2.0, 0.3.0, 0.4.0, 0.7.0 and 0.8.0.
+    for version in [9, 13, 14, 16, 17] {
         let preface = [*b"GRPV", [version, version, 0, 0]].concat();
         let connection = Connection {
             reading: Box::new(Cursor::new(preface)),

@@ -22,7 +22,7 @@ use crate::{HubFitness, Report, StableCut};
 ///
 /// The encoding has no optional fields. So after a release, every change of a message or of a call
 /// needs a new version.
-pub const PROTOCOL_VERSION: u8 = 17;
+pub const PROTOCOL_VERSION: u8 = 18;
 
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by

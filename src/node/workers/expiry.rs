@@ -350,16 +350,14 @@ impl Expiry {
             let written = self.write(rows, move |row, edit| {
                 let map = OrMapView::new(edit.entity);
                 // Without this check, data that no clean-up changes would get sentinels for ever.
-                let is_useless = || match SetKey::from_id(&row.id) {
-                    Some(set) => {
+                let is_useless = || {
+                    if let Some(set) = SetKey::from_id(&row.id) {
                         let clean_up = SetCleanUp::new(set, edit.vector.clone(), cutoff_ms);
-                        !clean_up.has_work(edit).unwrap_or(false)
+                        return !clean_up.has_work(edit).unwrap_or(false);
                     }
-                    None => {
-                        let returning = &evicted.returning;
-                        clean_up_entity(row, edit, edit.vector, returning, cutoff_ms, forgotten_ms)
-                            .is_empty()
-                    }
+                    let returning = &evicted.returning;
+                    clean_up_entity(row, edit, edit.vector, returning, cutoff_ms, forgotten_ms)
+                        .is_empty()
                 };
                 if partitions.contains(&row.id.partition()) || is_useless() {
                     return Vec::new();

@@ -5,10 +5,13 @@
 
 use std::iter::repeat_with;
 
-use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
+use grapevine_model::Collection;
+use rand::{RngExt as _, SeedableRng, rngs::Xoshiro256PlusPlus, seq::IndexedRandom as _};
 
 use crate::{
+    clients::client::Change,
     random::{assert_seeds_pass, heal_and_compare},
+    scenarios::transfers::ids_in_one_partition,
     world::{World, fault::Fault, positions::RETENTION, settings::Settings},
 };
 
@@ -37,6 +40,9 @@ fn voyage(seed: u64, ships: usize, fault: Option<Fault>) -> World {
     let stores: Vec<_> = (world.network.away.iter())
         .map(|ship| world.nodes[*ship].store)
         .collect();
+    if ships > 1 {
+        put_the_same_keys(&mut world);
+    }
     for day_ms in (HARBOUR_MS + MONTH_MS..return_ms).step_by(500) {
         while world.step(day_ms) {}
         for (incarnation, store) in world.members(0) {
@@ -48,6 +54,27 @@ fn voyage(seed: u64, ships: usize, fault: Option<Fault>) -> World {
     while world.step(return_ms) {}
     world.network.away.clear();
     world
+}
+
+/// In the first days, the ships put keys that nobody writes later. The last deletion raises the GC
+/// frontier of their partition above these puts. Random clients hardly leave a key alone for so
+/// long.
+fn put_the_same_keys(world: &mut World) {
+    let keys = ids_in_one_partition(Collection::Kv, 6);
+    let writers = [&[0][..], &world.network.away].concat();
+    for step in 1..=24_u32 {
+        while world.step(HARBOUR_MS + u64::from(step) * MONTH_MS / 200) {}
+        let writer = *writers.choose(&mut world.rng).expect("there are nodes");
+        let key = keys[1..].choose(&mut world.rng).expect("there are keys");
+        let change = if world.rng.random_bool(0.8) {
+            Change::Put(step)
+        } else {
+            Change::Delete
+        };
+        world.write(writer, key.clone(), change);
+    }
+    world.write(0, keys[0].clone(), Change::Put(0));
+    world.write(0, keys[0].clone(), Change::Delete);
 }
 
 fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {

@@ -170,13 +170,17 @@ fn read_ca_flag(extension: BERReader<'_, '_>) -> ASN1Result<bool> {
     yasna::parse_ber(&value, |constraints| {
         constraints.read_sequence(|fields| {
             let is_authority = read_flag(fields)?;
-            let _max_path_length = fields.read_optional(|number| number.read_der())?;
+            let _max_path_length = fields.read_optional(|number| number.read_u64().map(drop))?;
             Ok(is_authority)
         })
     })
 }
 
 /// Reads a boolean that may be left out if it is false.
+#[expect(
+    clippy::redundant_closure_for_method_calls,
+    reason = "the method is not general over its lifetimes"
+)]
 fn read_flag(fields: &mut BERReaderSeq<'_, '_>) -> ASN1Result<bool> {
     fields.read_default(false, |flag| flag.read_bool())
 }

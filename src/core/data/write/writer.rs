@@ -190,18 +190,17 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         let Some(change) = catch_panic(|| GuardChange::new(before, &after, dot, now_ms))? else {
             return Ok(());
         };
-        self.write_guard(id, |edit| edit.correct_guard(&change))
+        self.write_guard(id, |edit| map_edit(edit, now_ms).correct_guard(&change))
     }
 
     /// Makes a write of the node itself to a guard, unless it has no cells.
     pub(crate) fn write_guard(
         &mut self,
         id: &EntityId,
-        edit: impl FnOnce(&MapEdit<'_>) -> Vec<FieldCell>,
+        edit: impl FnOnce(&Edit<'_>) -> Vec<FieldCell>,
     ) -> Result<(), ServiceError> {
         let write = self.batch.begin(id)?;
-        let now_ms = self.context.now_ms;
-        let cells = catch_panic(|| edit(&map_edit(&write.edit(self.batch.rows()), now_ms)))?;
+        let cells = catch_panic(|| edit(&write.edit(self.batch.rows())))?;
         if cells.is_empty() {
             return Ok(());
         }

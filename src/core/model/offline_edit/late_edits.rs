@@ -152,12 +152,15 @@ impl<'a> ForgottenTombstones<'a> {
             replica == LeafScope::MARK
                 || (LeafId::is_scoped(replica) && writers.get(replica) == Seq::ZERO)
         };
-        let writes = forgotten
+        let dots = forgotten
             .iter()
             .filter(|(replica, _)| !is_hidden(*replica))
             .map(|(replica, seq)| Dot::new(replica, seq))
             .collect();
-        Self { contact, writes }
+        Self {
+            contact,
+            writes: dots,
+        }
     }
 
     /// Returns the causal context that replaces those of `field`. It would replace an old value

@@ -26,9 +26,10 @@ use crate::StoreError;
 pub(super) const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format.
-pub(crate) const BUNDLE_VERSION: u8 = 12;
+pub(crate) const BUNDLE_VERSION: u8 = 13;
 
-/// The version of 0.5.0 to 0.7.0. Version 12 only adds masks that erase.
+/// The version of 0.5.0 to 0.7.0. The later ones only add: masks that erase in 12, and the last
+/// deadline of a counter in 13.
 const OLDEST_VERSION: u8 = 11;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.

@@ -14,6 +14,7 @@ use serde_json::{Map as Object, Value};
 
 use crate::{
     CommandWriter, Lifetime, MapFields, Preconditions, RecordJudge, Reply, ServiceError, Tag,
+    write::writer::map_edit,
 };
 
 /// The content of the reply to a write of a map (the preference `return` of RFC 7240).
@@ -93,7 +94,7 @@ impl MapCommand {
         let reads_all = matches!(self, Self::Put { .. } | Self::Settle(..))
             || (preconditions.if_match.is_some() && !preconditions.requires_only_existence());
         if is_guard && reads_all {
-            writer.write_guard(id, |edit| edit.store_revocations())?;
+            writer.write_guard(id, |edit| map_edit(edit, now_ms).store_revocations())?;
         }
         let mut reply = writer.write(id, |edit| {
             let write = judge.map_edit(edit, now_ms);

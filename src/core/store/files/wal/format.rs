@@ -22,7 +22,7 @@ const MAGIC: &[u8; 8] = b"GRAPEWAL";
 pub(crate) const DIRECTORY_FORMAT: u8 = 21;
 
 /// The format of 0.5.0. The later ones only add: compressed rows in 18, resets by pages in 19,
-/// masks that erase in 20, and rejoins that keep the times of edits in 21.
+/// masks that erase in 20, and in 21 rejoins that keep times, and the last deadline of a counter.
 const OLDEST_FORMAT: u8 = 17;
 
 // The fields of the header of the file.
