@@ -60,7 +60,8 @@ fn voyage(seed: u64, ships: usize, fault: Option<Fault>) -> World {
 /// frontier of their partition above these puts. Random clients hardly leave a key alone for so
 /// long.
 fn put_the_same_keys(world: &mut World) {
-    let keys = ids_in_one_partition(Collection::Kv, 6);
+    // The random clients use the first key of the partition.
+    let keys = ids_in_one_partition(Collection::Kv, 7).split_off(1);
     let writers = [&[0][..], &world.network.away].concat();
     for step in 1..=24_u32 {
         while world.step(HARBOUR_MS + u64::from(step) * MONTH_MS / 200) {}
