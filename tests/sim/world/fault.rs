@@ -191,6 +191,7 @@ impl Fault {
         match self {
             Self::CountsRetries => 7,
             Self::CollectsWithoutTheAbsent => 5,
+            Self::HoldsNothing => 4,
             _ => 0,
         }
     }
