@@ -192,6 +192,7 @@ impl Fault {
             Self::CountsRetries => 7,
             Self::CollectsWithoutTheAbsent => 5,
             Self::HoldsNothing => 4,
+            Self::RaisesLateEdits => 25,
             _ => 0,
         }
     }
