@@ -3,8 +3,7 @@
 // times. SEED and HISTORIES choose other histories, which share the nodes and their clock.
 import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { globSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -49,7 +48,8 @@ const KEYS = Object.entries({
 const COLLECTION_OF = Object.fromEntries(KEYS);
 const FIELDS = ["title", "note"];
 
-const library = spawnSync("faketime", ["-m", "-f", "+0", "printenv", "LD_PRELOAD"], { encoding: "utf8" }).stdout?.trim();
+// The program faketime could print this, but fails if a killed node with its process id left a semaphore.
+const [library] = globSync("/usr/{lib,lib64,lib/*,local/lib}/faketime/libfaketimeMT.so.1");
 
 let offsetMs = 0;
 globalThis.Date = new Proxy(Date, {

@@ -11,7 +11,7 @@ from support.homes import Home
 from support.namespaces import private_network
 from support.recordings import read_recording
 from support.sandbox import shell
-from support.tools import require, run
+from support.tools import faketime_library, require
 
 
 @pytest.fixture
@@ -22,9 +22,8 @@ def new_home(program: Path, tmp_path: Path, folder: Path) -> Iterator[Callable[[
     The files name ports, which are free in the private network. Multicast cannot leave it.
     """
     require("ip", "iproute2")
-    library = run(require("faketime", "faketime"), "-m", "-f", "+0", "printenv", "LD_PRELOAD")
     offset_s = read_recording(folder)["unix_ms"] // 1000 + 1 - int(time.time())
-    clock = {"LD_PRELOAD": library.stdout.strip(), "FAKETIME": f"{offset_s:+}"}
+    clock = {"LD_PRELOAD": faketime_library(), "FAKETIME": f"{offset_s:+}"}
     clock["FAKETIME_DONT_FAKE_MONOTONIC"] = "1"
     with private_network(), contextlib.ExitStack() as homes:
         # A hub that listens on all addresses does not announce itself on loopback.

@@ -4,7 +4,7 @@ import shutil
 import subprocess
 
 from .nodes import ENVIRONMENT, retry
-from .tools import require, run
+from .tools import faketime_library
 
 
 def invite(hub, *flags):
@@ -50,7 +50,6 @@ def member(node, name):
 
 def restart_with_clock(node, offset_s):
     """Restarts a node with a wrong time of day. Returns a function that sets another offset."""
-    library = run(require("faketime", "faketime"), "-m", "-f", "+0", "printenv", "LD_PRELOAD")
     file = node.log.with_suffix(".clock")
 
     def move(offset_s):
@@ -60,6 +59,6 @@ def restart_with_clock(node, offset_s):
     move(offset_s)
     node.kill()
     faketime = {"FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    faketime |= {"LD_PRELOAD": library.stdout.strip(), "FAKETIME_TIMESTAMP_FILE": file}
+    faketime |= {"LD_PRELOAD": faketime_library(), "FAKETIME_TIMESTAMP_FILE": file}
     node.start(env=ENVIRONMENT | faketime)
     return move

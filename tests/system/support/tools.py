@@ -88,6 +88,16 @@ def require(program, *debian_packages):
     return path
 
 
+def faketime_library():
+    """Returns the path for `LD_PRELOAD`.
+
+    The program could print it, but fails if a killed node with its process id left a semaphore.
+    """
+    prefix = Path(require("faketime", "faketime")).resolve().parents[1]
+    name = "faketime/libfaketimeMT.so.1"
+    return str(min([*prefix.glob(f"lib*/{name}"), *prefix.glob(f"lib/*/{name}")]))
+
+
 def conda_install(name, *packages):
     """Installs packages of conda-forge in their own environment. Returns its `bin`."""
     prefix = INSTALL_DIR / f"{name}-conda"
