@@ -85,7 +85,7 @@ impl OrMapView<'_> {
     /// Every member must have reported the writes in `stable` when its clock was past `before_ms`,
     /// and this replica must have all that the members wrote before these reports. Then no renewal
     /// can still arrive. The replicas in `returning` are no members, but may still come back with
-    /// increments. What cancels their earlier increments stays.
+    /// increments. So the baselines that cancel their earlier increments stay.
     ///
     /// Law: the write changes nothing that a replica returns, now or after later merges.
     #[must_use]

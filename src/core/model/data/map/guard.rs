@@ -108,7 +108,7 @@ pub fn retain_visible_roles(later: &mut Vec<WinningEdit>, guard: &Entity, now_ms
     }
 }
 
-/// What a write may have done to the members of a guard without naming them.
+/// The possible side effects of a write on the members of a guard that it does not name.
 #[derive(Debug)]
 pub struct GuardChange {
     dot: Dot,
