@@ -20,7 +20,7 @@ pub(crate) struct Tombstone<B> {
 }
 
 impl<B> Tombstone<B> {
-    /// Returns true if a copy with this version has both the write and its cancellation.
+    /// Returns true if a copy with this version has both the write and this tombstone.
     pub(crate) fn is_in(&self, version: &Version) -> bool {
         version.contains(self.target) && version.contains(self.cancelled_by)
     }

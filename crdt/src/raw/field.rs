@@ -58,8 +58,8 @@ pub enum FieldKey {
     Attribute(String),
     /// The removal of the entity by one replica, with the dots that the replica held then.
     Removal(ReplicaId),
-    /// The dots that were garbage-collected, as far as one replica knew when it wrote to the
-    /// entity. Their cells must not come back.
+    /// The dots whose cells one replica has dropped, for example by garbage collection. Every
+    /// replica drops them too, so that they do not come back.
     Clearing(ReplicaId),
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
 fn timed(decided: &DecidedEdit) -> impl Iterator<Item = &FieldCell> {
     decided.cells.iter().filter(|cell| {
         let own = matches!(&cell.field, FieldKey::Attribute(name) if BOOKKEEPING.contains(&name.as_str()));
-        // A deletion mark is not a value either. It records when the deletion arrived.
+        // The tombstone in `deleted/` is not a value either. It records when the deletion arrived.
         let own = own || cell.field.attribute() == Some(DELETION_PREFIX);
         // A conflict of a contact keeps its time when it moves.
         let is_single = cell.field.attribute().is_some_and(|name| name.starts_with(SINGLE_VALUE_PREFIX));

@@ -1,9 +1,8 @@
 //! The trash: deleted contacts and groups, read from the cells that their removal hides.
 //!
-//! A removal has no time. So the write that deletes a contact also leaves a *deletion mark*: a
-//! tombstone in the attribute `deleted/`, or in `deleted/<id>` if the contact was merged into
-//! another. The mark is replicated and garbage-collected with the removal, so every node shows the
-//! same trash.
+//! A removal has no time. So the write that deletes a contact also leaves a tombstone in the
+//! attribute `deleted/`, or in `deleted/<id>` if the contact was merged into another. It is
+//! replicated and garbage-collected with the removal, so every node shows the same trash.
 
 use std::borrow::Cow;
 
@@ -43,7 +42,7 @@ impl Deletion {
         let name = name.map(Field::winner)?;
         let marks = entity.attributes(DELETION_PREFIX);
         let marks = marks.map(|(mark, field)| (&mark[DELETION_PREFIX.len()..], field.winner()));
-        // A repair of the clock can write a removal without a mark.
+        // A repair of the clock can write a removal without such a tombstone.
         let (merged_into, mark) = marks
             .max_by_key(|(_, cell)| (cell.rank, cell.dot))
             .unwrap_or(("", name));
@@ -81,7 +80,7 @@ pub fn last_state(entity: &Entity) -> Cow<'_, Entity> {
     })
 }
 
-/// Returns the deletion mark for the write `dot` that deletes `entity` at `time`.
+/// Returns the tombstone which records that the write `dot` deletes `entity` at `time`.
 pub(crate) fn deletion_mark(
     entity: &Entity,
     merged_into: Option<&str>,
