@@ -161,8 +161,8 @@ async fn connection(accepted: IncomingConnection, state: Arc<HttpState>, router:
     }
 }
 
-/// Refuses a request without TLS. The status is 503, so that a local copy keeps its edits: one of
-/// 0.7.0 takes a 400 for a rejected edit, and a 403 for a complete download.
+/// Refuses a request without TLS. The status is 503, so that a local copy keeps its edits and
+/// tries again. It would take a 400 or a 403 for a refusal of the edits themselves.
 fn use_https(alternative: &str) -> Response<Body> {
     let detail = format!(
         "this node serves other machines only over TLS: use https:// instead of http://, or \

@@ -3,8 +3,8 @@
 //! A snapshot sees two memtables. New commits go into the *active* one. The *frozen* one, below
 //! it, is being written to `data.redb`. Every row keeps its versions, each with the number of the
 //! commit that wrote it, and a reader names the last commit that it may see. So a snapshot is a
-//! pointer and a number: neither a new snapshot nor a new commit copies anything. (With a
-//! persistent map, copying the path to each changed row took half of the CPU time of a write.)
+//! pointer and a number: neither a new snapshot nor a new commit copies anything. A persistent
+//! map would copy the path to each changed row.
 //!
 //! Invariants: a memtable holds whole commits, and all commits between two commit numbers. The
 //! versions of a row are in the order of their commits. The rows of a commit go in before its

@@ -1,8 +1,8 @@
 //! Long values: those that do not fit into a pack. `data.redb` stores them in pieces, in a table of
 //! their own.
 //!
-//! redb gives a long value a power of two of pages, so a value of 8 MiB took 16 MiB. A piece takes
-//! one page. And a scan that needs no long values does not read them.
+//! redb gives a long value a power of two of pages, so a value of 8 MiB would take 16 MiB. A piece
+//! takes one page. And a scan that needs no long values does not read them.
 //!
 //! The longest values are compressed, because the slots of a number repeat most of their bytes.
 

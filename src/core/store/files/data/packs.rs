@@ -1,8 +1,8 @@
 //! Packs: consecutive rows of a table that `data.redb` stores as one row of redb.
 //!
-//! redb splits a full page into two halves, and most rows come in the order of their keys. So its
-//! pages stayed half empty, and every row needed 16 more bytes of its page. A pack fills a page,
-//! and omits from each key what it has in common with the key before. A [long
+//! redb splits a full page into two halves, and most rows come in the order of their keys. So
+//! single rows would leave its pages half empty, and each would need 16 more bytes. A pack fills a
+//! page, and omits from each key what it has in common with the key before. A [long
 //! value](super::long_values) is not in the pack.
 //!
 //! A pack has a checksum. The row of an entity has one of its own too, so that the other entities
