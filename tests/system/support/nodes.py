@@ -352,10 +352,12 @@ def converge(*nodes):
 
 def eventually(read, expected, limit_s=30):
     """Calls `read` until it returns `expected`."""
-    deadline = time.monotonic() + limit_s
+    began = time.monotonic()
     while (actual := read()) != expected:
-        assert time.monotonic() < deadline, f"{actual!r} instead of {expected!r}"
-        time.sleep(0.02)
+        waited_s = time.monotonic() - began
+        assert waited_s < limit_s, f"{actual!r} instead of {expected!r}"
+        # Each call takes CPU time, so a long wait makes fewer of them.
+        time.sleep(min(0.02 + waited_s / 10, 0.5))
 
 
 def new_secret(program, path):
