@@ -23,14 +23,15 @@ import subprocess
 import tempfile
 import time
 import uuid
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.system.support.nodes import (
     ENVIRONMENT,
+    Cluster,
     Node,
     Redis,
-    cpu_s,
     host_and_port,
     proc,
     retry,
@@ -44,55 +45,43 @@ TURNS = 10
 AGED_COUNTER = "/v1/counters/aged"
 
 
-class Cluster(contextlib.ExitStack):
-    """Nodes with the given settings. With `is_old`, the first one has a history."""
+@contextlib.contextmanager
+def running_cluster(settings: list[dict[str, object]], is_old: bool = False) -> Iterator[Cluster]:
+    """Starts a node for each item of `settings`. With `is_old`, the first one has a history."""
+    with tempfile.TemporaryDirectory() as directory, Cluster(Path(directory)) as cluster:
+        for index, node_settings in enumerate(settings):
+            # The cluster keeps the default name, and not that of its random directory.
+            cluster.add(f"n{index}", cluster=None, **node_settings)
+        if is_old:
+            write_history(cluster.nodes[0])
+        for node in cluster.nodes:
+            cluster.launch(node, OPTIONS.program)
+        converge(cluster.nodes[0], len(cluster.nodes))
+        yield cluster
 
-    def __init__(self, settings, is_old=False):
-        super().__init__()
-        self.directory = self.enter_context(tempfile.TemporaryDirectory())
-        self.nodes = [
-            Node(OPTIONS.program, self.directory, f"n{index}", **node_settings)
-            for index, node_settings in enumerate(settings)
-        ]
-        self.is_old = is_old
 
-    def start(self):
-        first = self.nodes[0]
-        if self.is_old:
-            history = {
-                "HISTORY_DIRECTORY": first.data,
-                "STARTS": OPTIONS.starts,
-                "CRASHES": OPTIONS.crashes,
-            }
-            command = [*OPTIONS.tests.split(), "--ignored", "write_a_history"]
-            subprocess.run(
-                command, env=ENVIRONMENT | history, check=True, stdout=subprocess.DEVNULL
-            )
-        for node in self.nodes:
-            self.callback(node.kill)
-            node.settings["seed"] = None if node is first else first.peer
-            node.start(env=ENVIRONMENT)
-        converge(first, len(self.nodes))
-        return self.nodes
+def write_history(node: Node) -> None:
+    history = {"HISTORY_DIRECTORY": node.data, "STARTS": OPTIONS.starts, "CRASHES": OPTIONS.crashes}
+    command = [*OPTIONS.tests.split(), "--ignored", "write_a_history"]
+    subprocess.run(command, env=ENVIRONMENT | history, check=True, stdout=subprocess.DEVNULL)
 
-    def converge(self):
-        wait_for_convergence(self.nodes[0])
 
-    def shard(self):
-        first = self.nodes[0]
-        body = {"replication_factor": 2}
-        retry("a layout", lambda: first.call("POST", "/v1/cluster/rebalance", body))
-        retry("its moves", lambda: first.call("GET", "/v1/cluster/layout").json()["settled"])
+def shard(node: Node) -> None:
+    body = {"replication_factor": 2}
+    retry("a layout", lambda: node.call("POST", "/v1/cluster/rebalance", body))
+    retry("its moves", lambda: node.call("GET", "/v1/cluster/layout").json()["settled"])
 
-    def cpu_ms(self):
-        return 1000 * sum(cpu_s(node.process) for node in self.nodes)
 
-    def cost_ms(self, work, times=1):
-        """Returns the CPU time of all nodes for one call of `work`."""
-        before = self.cpu_ms()
-        for _ in range(times):
-            work()
-        return (self.cpu_ms() - before) / times
+def cpu_ms(cluster: Cluster) -> float:
+    return 1000 * cluster.cpu_s()
+
+
+def cost_ms(cluster: Cluster, work: Callable[[], object], times: int = 1) -> float:
+    """Returns the CPU time of all nodes for one call of `work`."""
+    before = cpu_ms(cluster)
+    for _ in range(times):
+        work()
+    return (cpu_ms(cluster) - before) / times
 
 
 def memory_mib(node):
@@ -185,25 +174,24 @@ def row(name, new, old):
 def starts(has_layout=False):
     settings = [{}, {}, {} if has_layout else {"link": "metered"}]
     print(f"{'':52} {'new':>12} {'old':>12}   ratio")
-    with Cluster(settings) as new, Cluster(settings, is_old=True) as old:
+    with running_cluster(settings) as new, running_cluster(settings, is_old=True) as old:
 
         def both(measure):
             return [measure(new), measure(old)]
 
-        both(Cluster.start)
         for cluster in (new, old):
             cluster.nodes[0].call("POST", f"{AGED_COUNTER}/increment")
             if has_layout:
-                cluster.shard()
+                shard(cluster.nodes[0])
         # The first rounds of the background work raise the horizon over the whole history.
         time.sleep(OPTIONS.warm_up)
-        both(Cluster.converge)
+        both(lambda cluster: wait_for_convergence(cluster.nodes[0]))
 
         def traffic(cluster):
             return metric(cluster.nodes[2], r"sync_(?:sent|received)_bytes_total")
 
         sent = both(traffic)
-        cpu = both(Cluster.cpu_ms)
+        cpu = both(cpu_ms)
         time.sleep(OPTIONS.seconds)
 
         def rates(measure, before):
@@ -212,13 +200,13 @@ def starts(has_layout=False):
                 for now, start in zip(both(measure), before, strict=True)
             ]
 
-        row("idle, CPU ms a second", *rates(Cluster.cpu_ms, cpu))
+        row("idle, CPU ms a second", *rates(cpu_ms, cpu))
         row("idle, bytes a second of the third node", *rates(traffic, sent))
         row("memory of a node, MiB", memory_mib(new.nodes[0]), memory_mib(old.nodes[0]))
         for (name, times, on_new), (*_, on_old) in zip(*both(requests), strict=True):
             # The clusters take turns, because the speed of a shared machine changes.
             turns = [
-                (new.cost_ms(on_new, times // TURNS), old.cost_ms(on_old, times // TURNS))
+                (cost_ms(new, on_new, times // TURNS), cost_ms(old, on_old, times // TURNS))
                 for _ in range(TURNS)
             ]
             row(f"{name}, CPU ms", *(sum(costs) / TURNS for costs in zip(*turns, strict=True)))
@@ -236,8 +224,8 @@ def layout():
 
 
 def idle():
-    with Cluster([{"redis": "127.0.0.1:0"}]) as cluster:
-        [node] = cluster.start()
+    with running_cluster([{"redis": "127.0.0.1:0"}]) as cluster:
+        [node] = cluster.nodes
 
         def switches():
             threads = Path(f"/proc/{node.process.pid}/task").glob("*/status")
@@ -253,11 +241,11 @@ def idle():
                 )
             time.sleep(OPTIONS.warm_up / 2)
             before = switches()
-            cpu_ms = cluster.cost_ms(lambda: time.sleep(OPTIONS.seconds))
+            idle_ms = cost_ms(cluster, lambda: time.sleep(OPTIONS.seconds))
             wakes = sum(count - before.get(thread, 0) for thread, count in switches().items())
             print(
                 f"{channels} channels: {wakes / OPTIONS.seconds:.1f} wake-ups, "
-                f"{cpu_ms / OPTIONS.seconds:.2f} CPU ms a second"
+                f"{idle_ms / OPTIONS.seconds:.2f} CPU ms a second"
             )
 
 
@@ -289,11 +277,11 @@ def load(nodes, head, seconds):
 
 def counts():
     seconds = OPTIONS.seconds
-    with Cluster([{}] * 3) as cluster:
-        puts = load(cluster.start(), "PUT /v1/kv/{} HTTP/1.1", seconds)
+    with running_cluster([{}] * 3) as cluster:
+        puts = load(cluster.nodes, "PUT /v1/kv/{} HTTP/1.1", seconds)
         print(f"{puts / seconds:.0f} PUTs a second")
-    with Cluster([{"idempotency_keys_s": 2 * seconds}] * 3) as cluster:
-        nodes = cluster.start()
+    with running_cluster([{"idempotency_keys_s": 2 * seconds}] * 3) as cluster:
+        nodes = cluster.nodes
         total = 0
         for _ in range(OPTIONS.periods):
             done = load(
@@ -308,7 +296,7 @@ def counts():
                 f"{memory:.0f} MiB, {disk:.0f} MiB on disk",
                 flush=True,
             )
-        cluster.converge()
+        wait_for_convergence(nodes[0])
         assert [node.call("GET", "/v1/counters/sold").json()["value"] for node in nodes] == [
             total
         ] * 3
@@ -318,12 +306,14 @@ def burst():
     group = Path(f"/sys/fs/cgroup/cpu/grapevine-{os.getpid()}")
     if not os.access(group.parent, os.W_OK):
         return print("skipped: it needs root and /sys/fs/cgroup/cpu")
-    with Cluster([{}] * 36) as cluster:
+    with contextlib.ExitStack() as cleanup:
         group.mkdir()
-        cluster.callback(group.rmdir)
-        nodes = cluster.start()
+        # The group can be removed only after its nodes have ended.
+        cleanup.callback(group.rmdir)
+        cluster = cleanup.enter_context(running_cluster([{}] * 36))
+        nodes = cluster.nodes
         time.sleep(15)
-        cores = cluster.cost_ms(lambda: time.sleep(10)) / 10_000
+        cores = cost_ms(cluster, lambda: time.sleep(10)) / 10_000
         for node in nodes:
             (group / "cgroup.procs").write_text(str(node.process.pid))
         with ThreadPoolExecutor(36) as pool:
@@ -337,7 +327,7 @@ def burst():
             f"idle at {cores:.2f} cores; 1,500 writes in {writing:.0f} s, then twice that CPU time",
             flush=True,
         )
-        print(f"the nodes agree after {timed(cluster.converge):.0f} s")
+        print(f"the nodes agree after {timed(lambda: wait_for_convergence(nodes[0])):.0f} s")
 
 
 PARTS = {part.__name__: part for part in (starts, layout, idle, counts, burst)}

@@ -17,8 +17,10 @@ import socket
 import statistics
 import threading
 import time
+from pathlib import Path
 
 from tests.system.support.nodes import (
+    Cluster,
     Connection,
     cpu_s,
     free_ports,
@@ -28,7 +30,7 @@ from tests.system.support.nodes import (
     retry,
 )
 
-from .common import argument_parser, disk_directory, spawn, start_node, write_rate
+from .common import argument_parser, disk_directory, spawn, write_rate
 
 NODES = 3
 CLIENTS = 15
@@ -66,14 +68,10 @@ class Grapevine:
 
     def __init__(self, directory, cleanup):
         secret = new_secret(OPTIONS.program, f"{directory}/secret")
-        nodes = []
+        cluster = cleanup.enter_context(Cluster(Path(directory), secret=secret))
         for index in range(NODES):
-            settings = {"cluster_secret_file": secret, "seed": nodes[0].peer if nodes else None}
-            nodes.append(
-                start_node(
-                    cleanup, OPTIONS.program, directory, f"node-{index}", os.devnull, **settings
-                )
-            )
+            cluster.launch(cluster.add(f"node-{index}", log=os.devnull), OPTIONS.program)
+        nodes = cluster.nodes
         self.addresses = [node.http for node in nodes]
         self.processes = [node.process for node in nodes]
         self.granted = {}

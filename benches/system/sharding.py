@@ -17,7 +17,6 @@ import contextlib
 import fcntl
 import itertools
 import os
-import queue
 import socket
 import statistics
 import struct
@@ -26,21 +25,24 @@ import sys
 import threading
 import time
 import urllib.parse
+from collections.abc import Iterator
 from functools import partial
+from pathlib import Path
+from typing import Any
 
 from tests.system.support.nodes import (
     BOOK,
     FAILURES,
+    Cluster,
     Node,
     Refused,
-    cpu_s,
-    host_and_port,
     new_secret,
     proc,
     retry,
     sync_report,
     timed,
 )
+from tests.system.support.proxy import Proxy
 
 from .common import (
     REPORT_HEADERS,
@@ -84,110 +86,58 @@ def background(work, *arguments):
     return thread
 
 
-class Proxy:
-    """Forwards the TCP connections of peers, with the delay `Proxy.delay_s` in each direction."""
-
-    delay_s = 0
-
-    def __init__(self):
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.target = None
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        background(self.accept)
-
-    def accept(self):
-        while True:
-            client, _ = self.listener.accept()
-            with contextlib.suppress(OSError):
-                server = socket.create_connection(retry("a node", lambda: self.target))
-                for source, sink in ((client, server), (server, client)):
-                    sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    chunks = queue.SimpleQueue()
-                    background(self.read, source, chunks)
-                    background(self.write, sink, chunks)
-
-    def read(self, source, chunks):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 20):
-                chunks.put((time.monotonic() + Proxy.delay_s, data))
-        chunks.put(None)
-
-    def write(self, sink, chunks):
-        with contextlib.suppress(OSError):
-            while item := chunks.get():
-                time.sleep(max(0, item[0] - time.monotonic()))
-                sink.sendall(item[1])
-            sink.shutdown(socket.SHUT_WR)
+@contextlib.contextmanager
+def empty_cluster(program: str) -> Iterator[Cluster]:
+    with disk_directory() as directory:
+        secret = new_secret(program, f"{directory}/secret")
+        with Cluster(Path(directory), secret=secret) as cluster:
+            yield cluster
 
 
-class Cluster(contextlib.ExitStack):
-    """Some nodes. With `gateway`, one more has the weight 0."""
+@contextlib.contextmanager
+def running_cluster(count: int, gateway: bool = False, program: str = "") -> Iterator[Cluster]:
+    """Starts `count` nodes. With `gateway`, one more has the weight 0."""
+    with empty_cluster(program or OPTIONS.program) as cluster:
+        for _ in range(count):
+            add_node(cluster, program)
+        if gateway:
+            add_node(cluster, program, weight=0)
+        wait_for_cluster(cluster)
+        yield cluster
 
-    def __init__(self, count, gateway=False, delayed=False, program=None):
-        super().__init__()
-        self.program = program or OPTIONS.program
-        self.delayed = delayed
-        self.nodes = []
-        self.count = count
-        self.has_gateway = gateway
-        self.seed = None
 
-    def __enter__(self):
-        try:
-            self.start()
-        except BaseException:
-            self.close()
-            raise
-        return self
+def add_node(cluster: Cluster, program: str = "", **settings: object) -> Node:
+    # A log would count as disk writes of the node.
+    node = cluster.add(f"node{len(cluster.nodes)}", log=os.devnull, **settings)
+    return cluster.launch(node, program or OPTIONS.program)
 
-    def start(self):
-        self.directory = self.enter_context(disk_directory())
-        self.name = os.path.basename(self.directory)
-        self.secret = new_secret(self.program, f"{self.directory}/secret")
-        for _ in range(self.count):
-            self.add()
-        self.gateway = self.add(weight=0) if self.has_gateway else None
-        self.wait()
 
-    def add(self, **settings):
-        proxy = Proxy() if self.delayed else None
-        settings |= {"cluster": self.name, "cluster_secret_file": self.secret, "seed": self.seed}
-        settings["advertise_peer"] = proxy and proxy.address
-        node = Node(self.program, self.directory, f"node{len(self.nodes)}", os.devnull, **settings)
-        self.callback(node.kill)
-        self.nodes.append(node.start())
-        if proxy:
-            proxy.target = host_and_port(node.peer)
-        self.seed = self.seed or settings["advertise_peer"] or node.peer
-        return node
+def wait_for_cluster(cluster: Cluster) -> None:
+    """Waits until every node sees all others, and they have the same data."""
+    for node in cluster.nodes:
+        wait_for_members(node, len(cluster.nodes))
+    wait_for_convergence(cluster.nodes[0])
 
-    def wait(self):
-        """Waits until every node sees all others, and they have the same data."""
-        for node in self.nodes:
-            wait_for_members(node, len(self.nodes))
-        wait_for_convergence(self.nodes[0])
 
-    def rebalance(self, copies=COPIES, dry_run=False):
-        """Applies a layout, waits until it has settled, and returns the plan."""
-        body = {"replication_factor": copies, "dry_run": dry_run}
-        plan = retry(
-            "a rebalance", lambda: self.nodes[0].call("POST", "/v1/cluster/rebalance", body)
-        ).json()
-        for node in [] if dry_run else self.nodes:
-            retry("a settled layout", partial(is_settled, node))
-        return plan
+def rebalance(cluster: Cluster, copies: int = COPIES, dry_run: bool = False) -> Any:
+    """Applies a layout, waits until it has settled, and returns the plan."""
+    first = cluster.nodes[0]
+    body = {"replication_factor": copies, "dry_run": dry_run}
+    plan = retry("a rebalance", lambda: first.call("POST", "/v1/cluster/rebalance", body)).json()
+    for node in [] if dry_run else cluster.nodes:
+        retry("a settled layout", partial(is_settled, node))
+    return plan
 
-    def stress(self, node):
-        """Returns the number of key-values that clients write through `node` in a second."""
-        return write_rate(OPTIONS.program, [node.http], 64, OPTIONS.seconds, "--keep")
 
-    def resource_usage(self):
-        """Returns the disk bytes and CPU seconds of all nodes, and the IP bytes sent."""
-        written = sum(proc(node.process, "io", "write_bytes") for node in self.nodes)
-        seconds = sum(cpu_s(node.process) for node in self.nodes)
-        with open("/proc/net/netstat", encoding="ascii") as file:
-            names, values = (line.split() for line in file if line.startswith("IpExt:"))
-        return written, seconds, int(values[names.index("OutOctets")])
+def stress(node: Node) -> float:
+    """Returns the number of key-values that clients write through `node` in a second."""
+    return write_rate(OPTIONS.program, [node.http], 64, OPTIONS.seconds, "--keep")
+
+
+def sent_ip_bytes() -> int:
+    with open("/proc/net/netstat", encoding="ascii") as file:
+        names, values = (line.split() for line in file if line.startswith("IpExt:"))
+    return int(values[names.index("OutOctets")])
 
 
 def is_settled(node):
@@ -233,10 +183,8 @@ def unsharded():
         return print_row(what, goal, "not measured: give --baseline")
     figures = {OPTIONS.baseline: [], OPTIONS.program: []}
     for _, program in itertools.product(range(3), figures):
-        with Cluster(1, program=program) as cluster:
-            figures[program].append(
-                (latencies_ms(cluster.nodes[0])[1], cluster.stress(cluster.nodes[0]))
-            )
+        with running_cluster(1, program=program) as cluster:
+            figures[program].append((latencies_ms(cluster.nodes[0])[1], stress(cluster.nodes[0])))
     (old_read, old), (new_read, new) = (
         map(statistics.median, zip(*runs, strict=True)) for runs in figures.values()
     )
@@ -249,31 +197,31 @@ def unsharded():
 
 
 def placement():
-    with Cluster(10) as cluster:
-        owned = [member["owns"] for member in cluster.rebalance()["members"]]
+    with running_cluster(10) as cluster:
+        owned = [member["owns"] for member in rebalance(cluster)["members"]]
         print_row(
             "data on each of 10 nodes, with 3 copies",
             "75 or 76 of 253 partitions",
             f"{min(owned)} to {max(owned)}",
         )
-        cluster.add()
-        cluster.wait()
-        moved = sum(member["bootstraps"] for member in cluster.rebalance(dry_run=True)["members"])
+        add_node(cluster)
+        wait_for_cluster(cluster)
+        moved = sum(member["bootstraps"] for member in rebalance(cluster, dry_run=True)["members"])
         print_row("an eleventh node", "moves at most 70 copies", moved)
 
 
 def forwarding():
     figures = []
     for is_sharded in (False, True):
-        with Cluster(COPIES, gateway=is_sharded) as cluster:
+        with running_cluster(COPIES, gateway=is_sharded) as cluster:
             if is_sharded:
-                cluster.rebalance()
+                rebalance(cluster)
             node = cluster.nodes[-1]
             figures.append(
                 (
                     *latencies_ms(node),
                     import_cards(node, 2500 * OPTIONS.seconds),
-                    cluster.stress(node),
+                    stress(node),
                 )
             )
     (write, read, imported, rate), (far_write, far_read, far_imported, far_rate) = figures
@@ -292,16 +240,24 @@ def forwarding():
 
 
 def rounds():
-    with Cluster(4, gateway=True, delayed=True) as cluster:
-        cluster.rebalance()
-        import_cards(cluster.gateway, 1000)
-        cluster.wait()
-        connection = cluster.gateway.connect()
+    with empty_cluster(OPTIONS.program) as cluster:
+        proxies = [Proxy() for _ in range(5)]
+        for proxy in proxies:
+            weight = 0 if proxy is proxies[-1] else None
+            proxy.forward_to(add_node(cluster, advertise_peer=proxy.address, weight=weight).peer)
+        gateway = cluster.nodes[-1]
+        wait_for_cluster(cluster)
+        rebalance(cluster)
+        import_cards(gateway, 1000)
+        wait_for_cluster(cluster)
+        connection = gateway.connect()
 
         def count(*request):
             """Returns the number of sequential round trips between nodes for a request."""
             times = []
-            for Proxy.delay_s in (DELAY_S, 0):
+            for delay_s in (DELAY_S, 0):
+                for proxy in proxies:
+                    proxy.delay_s = delay_s
                 times.append(min(timed(lambda: connection.call(*request)) for _ in range(3)))
             return round((times[0] - times[1]) / (2 * DELAY_S))
 
@@ -321,8 +277,8 @@ def rounds():
         print_row("CardDAV sync without changes", "one round of calls", count(*sync(token)))
 
 
-def listener_delay_ms(cluster):
-    stream = cluster.gateway.connect()
+def listener_delay_ms(cluster, gateway):
+    stream = gateway.connect()
     stream.request("GET", "/v1/watch?collection=kv", headers={"Accept": "text/event-stream"})
     events = stream.getresponse()
     writer = cluster.nodes[0].connect()
@@ -340,17 +296,17 @@ def listener_delay_ms(cluster):
     return statistics.median(delays), max(delays)
 
 
-def rebalance_under_load(cluster):
+def rebalance_under_load(cluster, gateway):
     """Adds a node while one client writes and another reads changes. Returns a summary."""
     acknowledged = set()
     seen = set()
     errors = {"failed": 0, "gone": 0}
     stop = threading.Event()
-    reader = cluster.gateway.connect()
+    reader = gateway.connect()
     position = None
 
     def write():
-        connection = cluster.gateway.connect()
+        connection = gateway.connect()
         while not stop.is_set():
             key = f"load-{len(acknowledged) + errors['failed']}"
             try:
@@ -380,13 +336,13 @@ def rebalance_under_load(cluster):
 
     retry("the first changes", read_changes)
     threads = [background(write), background(follow)]
-    node = cluster.add()
+    node = add_node(cluster)
     retry("a new member", lambda: len(cluster.nodes[0].status()["members"]) == len(cluster.nodes))
-    cluster.rebalance()
+    rebalance(cluster)
     stop.set()
     for thread in threads:
         thread.join()
-    cluster.wait()
+    wait_for_cluster(cluster)
     # The first reading may have begun before the last write.
     for _ in range(2):
         retry("the last changes", read_changes)
@@ -406,9 +362,9 @@ def rebalance_under_load(cluster):
     )
 
 
-def failover_s(cluster):
+def failover_s(cluster, gateway):
     """Kills a replica. Returns the time until the first of 50 successful writes in a row."""
-    connection = cluster.gateway.connect()
+    connection = gateway.connect()
     keys = itertools.count()
     successes = 0
     began = recovered = time.monotonic()
@@ -426,34 +382,37 @@ def failover_s(cluster):
 
 
 def faults():
-    with Cluster(4, gateway=True) as cluster:
-        cluster.rebalance()
-        median, slowest = listener_delay_ms(cluster)
+    with running_cluster(4, gateway=True) as cluster:
+        gateway = cluster.nodes[-1]
+        rebalance(cluster)
+        median, slowest = listener_delay_ms(cluster, gateway)
         what = "a change, until a listener on a node without its partition has it"
         print_row(what, "50 ms", f"{median:.1f} ms (median), {slowest:.1f} ms at most")
-        fill(cluster.gateway, 5000 * OPTIONS.seconds)
+        fill(gateway, 5000 * OPTIONS.seconds)
         print_row(
             "a rebalance under load",
             "no lost write, no missed change, no 410",
-            rebalance_under_load(cluster),
+            rebalance_under_load(cluster, gateway),
         )
         print_row(
-            "a primary is killed", "writes succeed again within 2 s", f"{failover_s(cluster):.2f} s"
+            "a primary is killed",
+            "writes succeed again within 2 s",
+            f"{failover_s(cluster, gateway):.2f} s",
         )
 
 
 def bootstrap():
     count = 50_000 * OPTIONS.seconds
-    with Cluster(1) as cluster:
+    with running_cluster(1) as cluster:
         fill(cluster.nodes[0], count)
-        cluster.add()
-        exchange = timed(cluster.wait)
-    with Cluster(1) as cluster:
-        cluster.rebalance(1)
+        add_node(cluster)
+        exchange = timed(lambda: wait_for_cluster(cluster))
+    with running_cluster(1) as cluster:
+        rebalance(cluster, 1)
         fill(cluster.nodes[0], count)
-        cluster.add()
-        cluster.wait()
-        copy = timed(lambda: cluster.rebalance(2))
+        add_node(cluster)
+        wait_for_cluster(cluster)
+        copy = timed(lambda: rebalance(cluster, 2))
     figure = f"{count / copy:.0f} values/s beside {count / exchange:.0f} ({exchange / copy:.0%})"
     print_row("a bootstrap", "80% of the speed of a first exchange", figure)
 
@@ -473,8 +432,9 @@ def usage(cluster, rate):
             written[index] += 1
 
     def resource_usage():
-        disk, cpu, network = cluster.resource_usage()
-        return disk, cpu, network - sum(ip_bytes(connection) for connection in connections)
+        """Returns the disk bytes and CPU seconds of all nodes, and the IP bytes between them."""
+        disk = sum(proc(node.process, "io", "write_bytes") for node in cluster.nodes)
+        return disk, cluster.cpu_s(), sent_ip_bytes() - sum(map(ip_bytes, connections))
 
     before = resource_usage()
     began = time.monotonic()
@@ -501,8 +461,8 @@ def cost():
         "rebalance, s",
     )
     for count, is_sharded in itertools.product(OPTIONS.nodes, (False, True)):
-        with Cluster(count) as cluster:
-            rebalance = f"{timed(cluster.rebalance):.0f}" if is_sharded else ""
+        with running_cluster(count) as cluster:
+            rebalance_s = f"{timed(partial(rebalance, cluster)):.0f}" if is_sharded else ""
             # The start and the rebalance cause reports and checkpoints for a while.
             time.sleep(OPTIONS.seconds)
             idle, _ = usage(cluster, 0)
@@ -515,7 +475,7 @@ def cost():
             copies = f"{COPIES} (layout)" if is_sharded else f"{count} (all)"
             write_cost = [f"{disk / 1000:.1f}", f"{cpu * 1000:.2f}", f"{network:.0f}"]
             idle_cost = [f"{idle[2]:.0f}", f"{idle[1] * 100:.1f}"]
-            print_row(count, copies, f"{rate:.0f}", *write_cost, *idle_cost, rebalance)
+            print_row(count, copies, f"{rate:.0f}", *write_cost, *idle_cost, rebalance_s)
 
 
 PARTS = {

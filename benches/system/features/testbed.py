@@ -1,30 +1,20 @@
 """The nodes of one feature at one size, the ways to reach them, and their clocks."""
 
-import asyncio
 import json
 import os
 import resource
 import subprocess
-import threading
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlencode
 
-from tests.system.support.nodes import (
-    ENVIRONMENT,
-    Connection,
-    Node,
-    cpu_s,
-    host_and_port,
-    new_secret,
-    retry,
-)
+from tests.system.support.nodes import ENVIRONMENT, Connection, Node, cpu_s, new_secret, retry
+from tests.system.support.proxy import Proxy
 
 from ..common import start_node
 from ..peers.merge import batches
@@ -72,20 +62,6 @@ def family_cpu_s(pid: int) -> float:
     return 0
 
 
-async def delay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Forwards one direction of a connection half a round trip later, at any bandwidth."""
-    later = asyncio.get_running_loop().call_later
-
-    def send(chunk: bytes) -> None:
-        if not writer.is_closing():
-            writer.write(chunk)
-
-    with suppress(OSError):
-        while chunk := await reader.read(1 << 20):
-            later(ROUND_TRIP_S / 2, send, chunk)
-    later(ROUND_TRIP_S / 2, writer.close)
-
-
 class Testbed:
     """All requests go to `address` with `token`."""
 
@@ -122,20 +98,10 @@ class Testbed:
         self.http = Connection(self.address, token=self.token)
         self.cleanup.callback(self.http.close)
 
-    @cached_property
-    def loop(self) -> asyncio.AbstractEventLoop:
-        loop = asyncio.new_event_loop()
-        threading.Thread(target=loop.run_forever, daemon=True).start()
-        return loop
-
     def use_slow_line(self, node: Node) -> None:
-        async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            node_reader, node_writer = await asyncio.open_connection(*host_and_port(node.http))
-            await asyncio.gather(delay(reader, node_writer), delay(node_reader, writer))
-
-        listening = asyncio.start_server(forward, "127.0.0.1", 0)
-        server = asyncio.run_coroutine_threadsafe(listening, self.loop).result()
-        self.use(node, address=f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        proxy = Proxy(ROUND_TRIP_S / 2)
+        proxy.forward_to(node.http)
+        self.use(node, address=proxy.address)
 
     def clocks(self) -> Cost:
         """Leaves out the other threads of this process, which are the slow line."""

@@ -14,7 +14,7 @@ from collections import Counter, deque
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 
-from soak.cluster import Unavailable
+from soak.nodes import STEADY_NODES, Unavailable, any_node
 from support.nodes import Redis
 
 SLOTS_PER_KIND = 20
@@ -73,7 +73,7 @@ class Slot:
         return fresh(self.collection)
 
     def node(self):
-        return self.cluster.any()
+        return any_node(self.cluster)
 
     def send(self, node, method, path, body=None, headers=None, allowed=()):
         response = node.request(method, path, body, self.session | (headers or {}), allowed)
@@ -246,7 +246,7 @@ class Load:
         self.report = None
         self.watchers = [
             threading.Thread(target=drain, args=[node.open("GET", "/v1/watch")], daemon=True)
-            for node in cluster.steady
+            for node in cluster.nodes[:STEADY_NODES]
         ]
         for watcher in self.watchers:
             watcher.start()
@@ -275,7 +275,7 @@ class Load:
         writes = [{"op": "put", "key": key, "text": value} for key, value in new.items()]
         writes += [{"op": "delete", "key": key} for key in old]
         body = {"writes": [write | {"collection": "kv"} for write in writes]}
-        results = self.cluster.any().request("POST", "/v1/batch", body).value["results"]
+        results = any_node(self.cluster).request("POST", "/v1/batch", body).value["results"]
         assert all(result["status"] < 300 for result in results), results
         self.batches.append(new)
         if old:
@@ -283,11 +283,12 @@ class Load:
 
     def count(self):
         for name, headers in [("plain", {}), ("keyed", {"Idempotency-Key": aged_uuid()})]:
-            self.cluster.any().request("POST", f"/v1/counters/{name}/increment", {"by": 1}, headers)
+            node = any_node(self.cluster)
+            node.request("POST", f"/v1/counters/{name}/increment", {"by": 1}, headers)
             self.counters[name] += 1
 
     def expire(self):
-        node = self.cluster.any()
+        node = any_node(self.cluster)
         node.request("PUT", f"/v1/kv/{fresh('expiring')}?ttl={TTL_S}", text(), TEXT)
         command, *arguments = random.choice([["INCR"], ["HSET", "a", "b"], ["SADD", "a", "b"]])
         node.command(command, key := fresh("expiring"), *arguments)
@@ -295,19 +296,19 @@ class Load:
 
     def post(self):
         """A stream on one node gets a message that was posted on another."""
-        with closing(self.cluster.any().open("GET", "/v1/topics/news/stream")) as stream:
+        with closing(any_node(self.cluster).open("GET", "/v1/topics/news/stream")) as stream:
             expect("the status of a stream", stream.status, 200)
             message = {"author": "ada", "body": text()}
             key = {"Idempotency-Key": fresh("post")}
-            self.cluster.any().request("POST", "/v1/topics/news/messages", message, key)
+            any_node(self.cluster).request("POST", "/v1/topics/news/messages", message, key)
             deadline = time.monotonic() + 60
             while message["body"].encode() not in (line := stream.readline()):
                 assert line and time.monotonic() < deadline, "a stream has missed a message"
 
     def publish(self):
-        with closing(Redis(self.cluster.any())) as subscriber:
+        with closing(Redis(any_node(self.cluster))) as subscriber:
             subscriber.send("SUBSCRIBE", channel := fresh("channel"))
-            self.cluster.any().command("PUBLISH", channel, message := text())
+            any_node(self.cluster).command("PUBLISH", channel, message := text())
             expect("a subscriber", subscriber.read(), ["message", channel, message])
 
     def acquire(self, node, name):
@@ -322,13 +323,13 @@ class Load:
 
     def lease(self):
         """One lease in ten is not released, and expires."""
-        node = self.cluster.any()
+        node = any_node(self.cluster)
         name = fresh("lease")
         if (token := self.acquire(node, name)) and random.random() < 0.9:
             node.request("POST", f"/v1/leases/{name}/release", token, allowed=[409])
 
     def fenced_write(self):
-        node = self.cluster.any()
+        node = any_node(self.cluster)
         if token := self.acquire(node, "report"):
             headers = {"Grapevine-Lease": "report", "Grapevine-Fencing-Token": token["token"]}
             node.request("PUT", "/v1/kv/report", value := text(), TEXT | headers)
@@ -337,7 +338,7 @@ class Load:
 
     def follow_changes(self):
         """Keeps a copy of the key-values, as an offline client does."""
-        node = self.cluster.any()
+        node = any_node(self.cluster)
         page = {"next": True}
         while page["next"]:
             since = f"&since={self.position}" if self.position else ""
@@ -352,11 +353,11 @@ class Load:
         body = f"""<sync-collection xmlns="DAV:"><sync-token>{self.sync_token}</sync-token>
             <sync-level>1</sync-level><prop><getetag/></prop></sync-collection>"""
         headers = {"Content-Type": "application/xml"}
-        xml = self.cluster.any().request("REPORT", "/dav/contacts/", body, headers).value
+        xml = any_node(self.cluster).request("REPORT", "/dav/contacts/", body, headers).value
         self.sync_token = re.search(r"sync-token>([^<]+)<", xml)[1]
 
     def administer(self):
-        node = self.cluster.any()
+        node = any_node(self.cluster)
         for path in ["/v1/trash", "/v1/contacts/export", "/v1/contacts/duplicates", "/v1/topics"]:
             node.get(path)
         node.command("SCAN", 0)

@@ -28,9 +28,10 @@ from statistics import quantiles
 
 import pytest
 
-from soak.cluster import Cluster
 from soak.load import TTL_S, Load, expect
+from soak.nodes import NODES, STEADY_NODES, add_nodes
 from soak.report import judge, plot
+from support.nodes import Cluster, new_secret
 from support.sandbox import until
 from support.tools import BUILD_TIMEOUT_S, TARGET, run
 
@@ -51,13 +52,14 @@ NODE_COLUMNS = ["memory_mib", "disk_mib", "tombstones", "open_files", "cpu_ms"]
 TOMBSTONES = re.compile(r"(?m)^grapevine_collection_(?:garbage|remembered)_entities (\d+)")
 
 
-def start(cluster):
+def start(cluster, program):
+    add_nodes(cluster)
     first = cluster.nodes[0]
     token = cluster.directory / "admin.token"
-    cluster.run("token", "bootstrap", "--data", first.data, "--out", token)
+    run(program, "token", "bootstrap", "--data", first.data, "--out", token)
     for node in cluster.nodes:
         node.token = token.read_text().strip()
-        node.spawn()
+        cluster.launch(node, program)
     converge(cluster)
     first.request("PUT", "/v1/cluster/voters", {"voters": ["node1", "node3", "node4"]})
 
@@ -65,7 +67,8 @@ def start(cluster):
 def converge(cluster):
     def agrees(node):
         members = node.request("GET", "/v1/cluster", allowed=[401, 503]).value.get("members", [])
-        return len(members) == 5 and all(member["alive"] and member["agrees"] for member in members)
+        agreeing = [member for member in members if member["alive"] and member["agrees"]]
+        return len(agreeing) == len(members) == NODES
 
     for node in cluster.nodes:
         until(f"{node.name} to be ready", node.is_ready)
@@ -77,7 +80,7 @@ def restarts(cluster):
     """Takes one step for each sample. A node is away for one step, after SIGTERM or SIGKILL."""
     warm_up = [signal.SIGKILL] * WARM_UP_MINUTES
     signals = itertools.chain(warm_up, itertools.cycle([signal.SIGTERM, signal.SIGKILL]))
-    for node, stop in zip(itertools.cycle(cluster.restarted), signals, strict=True):
+    for node, stop in zip(itertools.cycle(cluster.nodes[STEADY_NODES:]), signals, strict=True):
         yield from range(SAMPLES_PER_RESTART - 2)
         assert all(node.is_serving for node in cluster.nodes), "a node has not become ready"
         node.send_signal(stop)
@@ -98,14 +101,19 @@ class Sampler:
         columns += [f"{node.name}.{name}" for name in NODE_COLUMNS for node in cluster.nodes]
         self.writer = csv.DictWriter(file, columns)
         self.writer.writeheader()
-        cluster.latencies.clear()
+        self.clear_latencies()
+
+    def clear_latencies(self) -> None:
+        for node in self.cluster.nodes:
+            node.latencies.clear()
 
     def minute(self):
         return (time.monotonic() - self.began) / 60
 
     def sample(self):
-        requests = len(self.cluster.latencies)
-        percentiles = quantiles(self.cluster.latencies, n=100, method="inclusive")
+        latencies = [latency for node in self.cluster.nodes for latency in node.latencies]
+        requests = len(latencies)
+        percentiles = quantiles(latencies, n=100, method="inclusive")
         sample = {"minute": self.minute(), "requests": requests}
         sample |= {f"p{rank}.latency_ms": 1000 * percentiles[rank - 1] for rank in (50, 99)}
         for node in filter(lambda node: node.is_serving, self.cluster.nodes):
@@ -115,7 +123,7 @@ class Sampler:
             self.cpu_s[node.process] = cpu_s
             usage["tombstones"] = sum(map(int, TOMBSTONES.findall(node.get("/metrics"))))
             sample |= {f"{node.name}.{name}": value for name, value in usage.items()}
-        self.cluster.latencies.clear()
+        self.clear_latencies()
         self.samples.append(sample)
         self.writer.writerow({name: round(value, 3) for name, value in sample.items()})
 
@@ -172,14 +180,14 @@ def cluster(release_program, tmp_path_factory):
     else:
         directory = tmp_path_factory.mktemp("soak")
     print(f"soak.csv, soak.svg and the logs go to {directory}")
-    cluster = Cluster(release_program, directory)
+    secret = new_secret(release_program, directory / "secret")
     # By default, SIGTERM ends pytest at once, and the nodes would keep running.
     handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        start(cluster)
-        yield cluster
+        with Cluster(directory, secret=secret) as cluster:
+            start(cluster, release_program)
+            yield cluster
     finally:
-        cluster.kill()
         signal.signal(signal.SIGTERM, handler)
 
 
@@ -219,6 +227,6 @@ def test_the_nodes_end_with_the_acknowledged_data_sound_files_and_no_logged_erro
     for node in cluster.nodes:
         node.send_signal(signal.SIGTERM)
         assert node.process.wait(60) == 0, node.name
-        cluster.run("verify", "--data", node.data)
+        run(node.program, "verify", "--data", node.data)
     errors = read_logs(cluster)
     assert not errors, "\n".join(errors)

@@ -9,8 +9,10 @@ import re
 import socket
 import subprocess
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from .sandbox import DEADLINE_S, until
 
@@ -228,14 +230,32 @@ class Node:
 
 
 class Cluster:
-    """Nodes with a secret. None runs after the `with` block. A failure in it prints the logs."""
+    """Nodes that join through the first one, with their data and logs in `directory`.
 
-    def __init__(self, directory, names, secret, host="127.0.0.1"):
-        directory.mkdir()
+    None runs after the `with` block. A failure in it prints the logs.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        names: Iterable[str] = (),
+        secret: Path | None = None,
+        host: str = "127.0.0.1",
+    ) -> None:
+        directory.mkdir(exist_ok=True)
+        self.directory = directory
         self.name, self.token = directory.name, ""
-        settings = {"cluster": self.name, "cluster_secret_file": secret}
-        settings |= {"http": f"{host}:0", "peer": f"{host}:0"}
-        self.nodes = [Node(None, directory, name, **settings) for name in names]
+        self.settings = {"cluster": self.name, "cluster_secret_file": secret}
+        self.settings |= {"http": f"{host}:0", "peer": f"{host}:0"}
+        self.nodes: list[Node] = []
+        for name in names:
+            self.add(name)
+
+    def add(self, name: str, node_type: type[Node] = Node, **settings: Any) -> Node:
+        """Adds a node, and does not start it. Its `settings` override those of the cluster."""
+        node = node_type(None, self.directory, name, **self.settings | settings)
+        self.nodes.append(node)
+        return node
 
     def __enter__(self):
         return self
@@ -251,14 +271,19 @@ class Cluster:
             if node.log.exists():
                 print(f"--- {node.name}\n{node.log.read_text()[-3000:]}")
 
-    def start_node(self, node, program):
-        """Starts a node, and waits until it is ready. It keeps its ports after a restart."""
+    def launch(self, node: Node, program: Path | str) -> Node:
+        """Starts a node, and waits only until it listens. It keeps its ports after a restart."""
         node.program = program
-        if node is not self.nodes[0]:
-            node.settings["seed"] = self.nodes[0].peer
+        first = self.nodes[0]
+        if node is not first:
+            node.settings["seed"] = first.settings.get("advertise_peer") or first.peer
         node.start(env=ENVIRONMENT)
         node.settings |= {"http": node.http, "peer": node.peer}
-        node.wait_until_ready()
+        return node
+
+    def start_node(self, node, program):
+        """Like `launch`, but waits until the node is ready."""
+        self.launch(node, program).wait_until_ready()
 
     def start(self, program, voters, replication_factor=None):
         """Starts all nodes, makes an admin token, names the voters, and shards if asked to."""
@@ -285,6 +310,9 @@ class Cluster:
             return len(present) == len(self.nodes) and is_converged
 
         until("equal data", lambda: all(map(agrees, self.nodes)))
+
+    def cpu_s(self) -> float:
+        return sum(cpu_s(node.process) for node in self.nodes)
 
 
 class DevCluster:
