@@ -21,6 +21,7 @@ mod offline;
 mod packs;
 mod readers;
 mod restart;
+mod reused_dots;
 mod search;
 mod transitions;
 mod usage;

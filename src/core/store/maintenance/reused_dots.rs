@@ -36,22 +36,24 @@ const MAX_INCARNATIONS: usize = 8;
 #[derive(Debug, Default)]
 pub struct ReusedDots {
     /// The latest incarnations of this process, the oldest first.
-    sent: Mutex<VecDeque<SentWrites>>,
+    incarnations: Mutex<VecDeque<OwnWrites>>,
     found: Mutex<Found>,
 }
 
 #[derive(Debug)]
-struct SentWrites {
+struct OwnWrites {
     replica: ReplicaId,
-    /// For each partition, the last write that may have left this process.
-    last: Vec<Seq>,
+    partitions: Vec<Progress>,
 }
 
-impl SentWrites {
-    fn raise(&mut self, partition: PartitionId, seq: Seq) {
-        let last = &mut self.last[partition.index()];
-        *last = seq.max(*last);
-    }
+/// The last writes of an incarnation in one partition.
+#[derive(Debug)]
+struct Progress {
+    /// The last one that this process has made. The store's vector is no substitute: after the end
+    /// of the incarnation, it also covers what peers have under the same replica id.
+    written: Seq,
+    /// The last one that may have left this process.
+    sent: Seq,
 }
 
 #[derive(Debug, Default)]
@@ -64,31 +66,55 @@ impl ReusedDots {
     /// Begins to follow an incarnation. An earlier process may have sent its writes in `snapshot`.
     pub(crate) fn follow(&self, replica: ReplicaId, snapshot: &Snapshot) {
         let state = snapshot.state();
-        let last = PartitionId::all().map(|id| state.partition(id).vector.get(replica));
-        let last = last.collect();
-        let mut sent = lock(&self.sent);
-        if sent.len() == MAX_INCARNATIONS {
-            sent.pop_front();
+        let partitions = PartitionId::all()
+            .map(|id| state.partition(id).vector.get(replica))
+            .map(|sent| Progress {
+                written: sent,
+                sent,
+            })
+            .collect();
+        let mut incarnations = lock(&self.incarnations);
+        if incarnations.len() == MAX_INCARNATIONS {
+            incarnations.pop_front();
         }
-        sent.push_back(SentWrites { replica, last });
+        incarnations.push_back(OwnWrites {
+            replica,
+            partitions,
+        });
+    }
+
+    /// Notes that this process has made these writes.
+    pub(crate) fn note_written(&self, writes: impl IntoIterator<Item = (PartitionId, Dot)>) {
+        self.raise(writes, |progress| &mut progress.written);
     }
 
     /// Notes that these writes, and those before them, are about to be pushed.
     pub fn note_pushed(&self, writes: impl IntoIterator<Item = (PartitionId, Dot)>) {
-        let mut sent = lock(&self.sent);
+        self.raise(writes, |progress| &mut progress.sent);
+    }
+
+    fn raise(
+        &self,
+        writes: impl IntoIterator<Item = (PartitionId, Dot)>,
+        field: fn(&mut Progress) -> &mut Seq,
+    ) {
+        let mut incarnations = lock(&self.incarnations);
         for (partition, dot) in writes {
-            if let Some(own) = sent.iter_mut().rfind(|own| own.replica == dot.replica) {
-                own.raise(partition, dot.seq);
+            let mut incarnations = incarnations.iter_mut();
+            if let Some(own) = incarnations.rfind(|own| own.replica == dot.replica) {
+                let last = field(&mut own.partitions[partition.index()]);
+                *last = dot.seq.max(*last);
             }
         }
     }
 
     /// Notes that `partitions` of `snapshot` are about to be read for a peer or for a file.
     pub fn note_read(&self, snapshot: &Snapshot, partitions: PartitionSet) {
-        for own in &mut *lock(&self.sent) {
+        for own in &mut *lock(&self.incarnations) {
             for partition in partitions.iter() {
                 let vector = &snapshot.state().partition(partition).vector;
-                own.raise(partition, vector.get(own.replica));
+                let sent = &mut own.partitions[partition.index()].sent;
+                *sent = vector.get(own.replica).max(*sent);
             }
         }
     }
@@ -101,14 +127,12 @@ impl ReusedDots {
         partition: PartitionId,
         theirs: &VersionVector,
     ) -> Result<(), StoreError> {
-        let ours = &snapshot.state().partition(partition).vector;
         let mut ranges = Vec::new();
-        for own in &mut *lock(&self.sent) {
-            let sent = own.last[partition.index()];
-            let written = ours.get(own.replica);
-            if theirs.get(own.replica) > sent && written > sent {
-                ranges.push([sent, written].map(|seq| Dot::new(own.replica, seq)));
-                own.raise(partition, written);
+        for own in &mut *lock(&self.incarnations) {
+            let Progress { written, sent } = &mut own.partitions[partition.index()];
+            if theirs.get(own.replica) > *sent && written > sent {
+                ranges.push([*sent, *written].map(|seq| Dot::new(own.replica, seq)));
+                *sent = *written;
             }
         }
         for dots in ranges {

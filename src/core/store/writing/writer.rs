@@ -145,6 +145,8 @@ impl Writer {
         }
         match self.commit(batch) {
             Ok(durable) => {
+                let written = local_dots(&durable.commit, &decided.is_local);
+                self.publication.reused_dots.note_written(written);
                 self.acknowledge(decided.writes);
                 self.announce(durable, &decided.is_local);
             }
@@ -289,6 +291,16 @@ impl Writer {
         tracing::debug!("the store is closed");
         self.closed.send_replace(true);
     }
+}
+
+/// Returns the last dot of each local write of a commit.
+fn local_dots(commit: &WalEntry, is_local: &[bool]) -> impl Iterator<Item = (PartitionId, Dot)> {
+    iter::zip(&commit.ops, is_local).filter_map(|(op, is_local)| match op.claim {
+        Claim::Advance { replica, upto, .. } if *is_local => {
+            Some((op.partition, Dot::new(replica, upto)))
+        }
+        _ => None,
+    })
 }
 
 /// Returns the local writes of a commit: one record for each unbroken run of writes by one replica
