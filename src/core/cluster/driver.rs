@@ -1,8 +1,11 @@
 //! The driver: runs the pure [`engine`](grapevine_sync::engine) with a transport and a store.
 //!
-//! One task, the `event_loop`, owns the engine and handles one event after another: messages from
-//! peers, commits of the store, results of operations, and the passing of time (`tick`). It passes
+//! One task, the `event_loop`, handles one event after another: messages from peers, commits of the
+//! store, results of operations, and the passing of time. Its `executor` owns the engine. It passes
 //! the commands of the engine on at once, and never waits for them.
+//!
+//! Each subject is a type with its own state. The parts that all of them use, such as the
+//! store and the counters, are in `shared`, which knows no subject.
 //!
 //! * `connect` dials and accepts connections. Both sides may dial, so two `links` to one peer are
 //!   allowed. One of them is used for sending.
@@ -10,7 +13,7 @@
 //! * `transfer` reads pages for peers, and passes their operations to the store in order. When the
 //!   store falls behind, the loop stops reading from the links, so TCP slows the peers down.
 //! * Garbage collection (`tasks`) and the check of the stored rows (`scrub`) run in the background.
-//! * `status` has the alarms and the counters, and `clock` the time.
+//! * `status` has the alarms and the counters, `clock` the time, and `local` our introduction.
 //! * The layers above use the `handle`, whose parts reach the event loop through `control`.
 //!
 //! Invariants: a peer is up if and only if it has passed the handshake on an open link. The engine
@@ -25,17 +28,19 @@ mod config;
 mod connect;
 mod control;
 mod event_loop;
+mod executor;
 mod guards;
 mod handle;
 mod leaf;
 mod links;
+mod local;
+mod polls;
 mod scrub;
 mod shards;
 mod shared;
 mod status;
 mod store_view;
 mod tasks;
-mod tick;
 mod topology;
 mod transfer;
 

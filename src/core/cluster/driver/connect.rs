@@ -2,6 +2,7 @@
 //! `handshake`. An `applicant` has an invitation, and its connection carries only the join.
 
 pub(crate) mod accept;
+pub(crate) mod addresses;
 pub(crate) mod applicant;
 pub(crate) mod call_links;
 pub(crate) mod credentials;

@@ -5,6 +5,7 @@ pub(crate) mod allow_list;
 mod failback;
 mod failover;
 pub(crate) mod hub_choice;
+pub(crate) mod hub_link;
 pub(crate) mod revocation;
 mod roaming;
 mod search;

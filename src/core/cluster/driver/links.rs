@@ -1,7 +1,7 @@
-//! The open links to peers. Each has a `session`, whose events reach the event loop in `inbound`.
+//! The open links to peers. Each has a `session`, which sends `inbound` events to the event loop.
 
 pub(crate) mod accounts;
-mod inbound;
+pub(crate) mod inbound;
 pub(crate) mod peers;
 pub(crate) mod session;
 pub(crate) mod tcp_fallback;

@@ -5,14 +5,18 @@ use std::{collections::BTreeMap, sync::Arc};
 use grapevine_model::{Condition, FeatureSet, Layout, PartitionId, PartitionSet};
 use grapevine_store::State;
 use grapevine_sync::{ShardStatus, engine::Engine};
+use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::shared::Shared;
+use super::{links::peers::PublishedPeers, shared::Shared};
 use crate::{MemberList, MemberListSnapshot, ShardMap, ShardNode};
 
-/// The inputs of the last shard map.
-#[derive(Debug, Default)]
+/// The shard map, with the inputs from which it was made.
 pub(super) struct ShardMapSource {
+    shared: Arc<Shared>,
+    peers: Arc<PublishedPeers>,
+    /// `None` without a layout.
+    pub(super) map: watch::Sender<Option<Arc<ShardMap>>>,
     members: MemberListSnapshot,
     /// The change count of the member list's partition when `members` was read.
     change_count: Option<u64>,
@@ -22,29 +26,38 @@ pub(super) struct ShardMapSource {
 
 impl ShardMapSource {
     /// Publishes the first map, in which no peer is up yet.
-    pub(super) fn new(shared: &Shared) -> Self {
-        let mut source = Self::default();
+    pub(super) fn new(shared: Arc<Shared>, peers: Arc<PublishedPeers>) -> Self {
+        let us = shared.store.identity().store_id;
         let snapshot = shared.store.snapshot();
+        let mut source = Self {
+            shared,
+            peers,
+            map: watch::Sender::default(),
+            members: MemberListSnapshot::default(),
+            change_count: None,
+            version: None,
+        };
         let state = snapshot.state();
         if let Some(stored) = state.layout() {
-            source.read_members(shared, state);
+            source.read_members(state);
             let ours = ShardStatus::new(stored.id, state.inventory(), PartitionSet::EMPTY);
-            let statuses = BTreeMap::from([(shared.store.identity().store_id, ours)]);
-            source.publish(shared, state, &statuses);
+            let statuses = BTreeMap::from([(us, ours)]);
+            source.publish(state, &statuses);
         }
         source
     }
 
     /// Reads the member list if it has changed. Returns true then.
-    fn read_members(&mut self, shared: &Shared, state: &State) -> bool {
+    fn read_members(&mut self, state: &State) -> bool {
         let change_count = state.partition(PartitionId::member_list()).change_count;
         if self.change_count.replace(change_count) == Some(change_count) {
             return false;
         }
-        match MemberList::new(shared.store.clone()).read() {
+        match MemberList::new(self.shared.store.clone()).read() {
             Ok(members) => self.members = members,
             Err(error) => {
-                shared.warn(&format!("cannot read the member list: {error}"));
+                self.shared
+                    .warn(&format!("cannot read the member list: {error}"));
                 self.change_count = None;
             }
         }
@@ -52,16 +65,12 @@ impl ShardMapSource {
     }
 
     /// Returns the members and this node.
-    fn nodes(
-        &self,
-        shared: &Shared,
-        statuses: &BTreeMap<Uuid, ShardStatus>,
-    ) -> BTreeMap<Uuid, ShardNode> {
-        let us = shared.store.identity().store_id;
-        let local = shared.local.load();
+    fn nodes(&self, statuses: &BTreeMap<Uuid, ShardStatus>) -> BTreeMap<Uuid, ShardNode> {
+        let us = self.shared.store.identity().store_id;
+        let local = self.shared.local.peer.load();
         let members = self.members.members.values();
         let members = members.map(|member| (member.store_id, &member.name, &member.peer));
-        let conditions = shared.conditions.load();
+        let conditions = self.peers.conditions.load();
         let node = |(store, name, peer): (Uuid, &String, &String)| {
             let status = statuses.get(&store);
             let node = ShardNode {
@@ -96,32 +105,32 @@ impl ShardMapSource {
     }
 
     /// Publishes a new map if the last step of the engine, or the member list, has changed it.
-    pub(super) fn update(&mut self, shared: &Shared, engine: &Engine, state: &State) {
+    pub(super) fn update(&mut self, engine: &Engine, state: &State) {
         let Some(ours) = engine.shard_status() else {
             return;
         };
         let version = Some(engine.shards_version());
-        if !self.read_members(shared, state) && self.version == version {
+        if !self.read_members(state) && self.version == version {
             return;
         }
         self.version = version;
         let mut statuses = engine.shard_statuses();
-        statuses.insert(shared.store.identity().store_id, ours);
-        self.publish(shared, state, &statuses);
+        statuses.insert(self.shared.store.identity().store_id, ours);
+        self.publish(state, &statuses);
     }
 
-    fn publish(&self, shared: &Shared, state: &State, statuses: &BTreeMap<Uuid, ShardStatus>) {
-        let nodes = self.nodes(shared, statuses);
+    fn publish(&self, state: &State, statuses: &BTreeMap<Uuid, ShardStatus>) {
+        let nodes = self.nodes(statuses);
         let map = state.layout().map(|stored| {
             Arc::new(ShardMap {
                 id: stored.id,
                 layout: Arc::clone(&stored.layout),
-                local: shared.store.identity().store_id,
+                local: self.shared.store.identity().store_id,
                 replica_features: replica_features(&stored.layout, &self.members, &nodes),
                 nodes,
             })
         });
-        shared.shards.send_if_modified(|current| {
+        self.map.send_if_modified(|current| {
             let is_new = *current != map;
             if is_new {
                 *current = map;

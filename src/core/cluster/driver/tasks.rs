@@ -5,14 +5,18 @@
 //! entities in one step, and each step is durable before the next one reads. So clients and peers
 //! can write between two steps.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use arc_swap::ArcSwap;
 use grapevine_crdt::raw::VersionVector;
-use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId};
+use grapevine_model::{Claim, EntityId, Horizon, Op, Outcome, PartitionId};
 use grapevine_store::{StoreError, Table, compare_listing, indexed};
-use grapevine_sync::engine::{Comparison, Event};
+use grapevine_sync::engine::{Comparison, Event, EvictionId};
 use grapevine_util::future::boxed;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::shared::Shared;
 
@@ -22,6 +26,17 @@ pub const MAX_IDS_A_STEP: usize = 1_000;
 /// Maximum number of tasks that wait. The engine starts one of each kind at a time, but can start a
 /// repair before an abandoned one has ended.
 const MAX_TASKS_WAITING: usize = 64;
+
+/// The input and the results of garbage collection that the layers above set and read.
+#[derive(Default)]
+pub(super) struct GcState {
+    /// Which deletions by users can be garbage-collected.
+    pub(super) horizon: ArcSwap<Horizon>,
+    /// For each partition, the writes that were causally stable at its last garbage collection.
+    pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
+    /// The evictions of this store after which it has rejoined every partition.
+    pub(super) returned: watch::Sender<BTreeSet<EvictionId>>,
+}
 
 /// A background task.
 #[derive(Debug)]
@@ -61,21 +76,30 @@ impl TaskQueue {
 }
 
 /// Starts the task that does the work.
-pub(super) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> TaskQueue {
+pub(super) fn start(
+    shared: &Arc<Shared>,
+    gc: Arc<GcState>,
+    results: mpsc::Sender<Event>,
+) -> TaskQueue {
     let (tasks, waiting) = mpsc::channel(MAX_TASKS_WAITING);
     shared
         .tasks
-        .spawn(boxed(run(Arc::clone(shared), waiting, results)));
+        .spawn(boxed(run(Arc::clone(shared), gc, waiting, results)));
     let deferred = Vec::new();
     TaskQueue { tasks, deferred }
 }
 
-async fn run(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Task>, done: mpsc::Sender<Event>) {
+async fn run(
+    shared: Arc<Shared>,
+    gc: Arc<GcState>,
+    mut waiting: mpsc::Receiver<Task>,
+    done: mpsc::Sender<Event>,
+) {
     let mut collected_to = BTreeMap::new();
     while let Some(Some(task)) = shared.stopping.run_until_cancelled(waiting.recv()).await {
         let result = match task {
             Task::Collect { partition, stable } => {
-                let collected = collect(&shared, partition, &stable, &mut collected_to).await;
+                let collected = collect(&shared, &gc, partition, &stable, &mut collected_to).await;
                 if let Err(error) = &collected {
                     shared.warn(&format!("cannot collect partition {partition}: {error}"));
                 }
@@ -92,6 +116,7 @@ async fn run(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Task>, done: mpsc:
 /// Garbage-collects a partition: remembered deletions inside the horizon, the others at once.
 async fn collect(
     shared: &Arc<Shared>,
+    gc: &GcState,
     partition: PartitionId,
     stable: &VersionVector,
     collected_to: &mut BTreeMap<PartitionId, VersionVector>,
@@ -107,7 +132,7 @@ async fn collect(
     {
         return Ok(());
     }
-    let collectable = stable.meet(shared.horizon.load().cut.vector(partition));
+    let collectable = stable.meet(gc.horizon.load().cut.vector(partition));
     if !collectable.is_empty() && collected_to.get(&partition) != Some(&collectable) {
         collect_from(shared, partition, &collectable, Table::Remembered).await?;
         collected_to.insert(partition, collectable);

@@ -2,5 +2,5 @@
 
 pub(crate) mod apply;
 pub(crate) mod partials;
-mod pushes;
+pub(crate) mod pushes;
 pub(crate) mod serve;

@@ -1,12 +1,17 @@
 //! The hub's side of a join by invitation. The registry decides it.
 
-use grapevine_secret::{JoinRefusal, JoinRequest, JoinResponse, PublicKey};
-use tokio::time::timeout;
+use std::sync::Arc;
 
-use crate::{driver::shared::Shared, join::write_response, transport::Connection};
+use grapevine_secret::{JoinRefusal, JoinRequest, JoinResponse, PublicKey};
+use tokio::{sync::Semaphore, time::timeout};
+
+use super::refusals::Refusals;
+use crate::{
+    driver::shared::Shared, join::write_response, registry::Registry, transport::Connection,
+};
 
 /// Maximum number of joins that wait for the store. Further nodes must try again.
-pub(crate) const MAX_JOINS: usize = 64;
+const MAX_JOINS: usize = 64;
 
 /// A node that has proved its key, and asks to join.
 pub(crate) struct Applicant {
@@ -15,10 +20,25 @@ pub(crate) struct Applicant {
     pub(crate) connection: Connection,
 }
 
-impl Applicant {
+/// Serves the applicants.
+pub(crate) struct Joins {
+    shared: Arc<Shared>,
+    registry: Registry,
+    permits: Semaphore,
+}
+
+impl Joins {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            registry: Registry::new(shared.store.clone(), shared.config.keyring.clone()),
+            permits: Semaphore::new(MAX_JOINS),
+            shared,
+        }
+    }
+
     /// Decides the request and responds. `address` is for the log and the status.
-    pub(crate) async fn serve(mut self, shared: &Shared, address: &str) {
-        let response = decide(shared, self.key, &self.request).await;
+    pub(crate) async fn serve(&self, mut applicant: Applicant, refusals: &Refusals, address: &str) {
+        let response = self.decide(applicant.key, &applicant.request).await;
         if let Err(refusal) = &response {
             let reason = match refusal {
                 // A stranger could fill the log with invented names and ids.
@@ -26,36 +46,34 @@ impl Applicant {
                     format!("it cannot join: {refusal}")
                 }
                 refusal => {
-                    let id = self.request.secret.id();
+                    let id = applicant.request.secret.id();
                     format!("it cannot join with the invitation {id}: {refusal}")
                 }
             };
             let warning = format!("refused a node at {address}: {reason}");
-            if shared.warnings.is_due(&warning) {
-                tracing::warn!(name = self.request.name, "{warning}");
+            if self.shared.warnings.is_due(&warning) {
+                tracing::warn!(name = applicant.request.name, "{warning}");
             }
-            shared.counters().join_refusals += 1;
-            shared
-                .refusals
-                .record(None, address, reason, shared.clock.now());
+            self.shared.counters().join_refusals += 1;
+            refusals.record(None, address, reason, self.shared.clock.now());
         } else {
             // A leaf that is invited again tries its old key first.
-            shared.refusals.forget_stranger(address);
+            refusals.forget_stranger(address);
         }
-        let sending = write_response(&mut self.connection, &response);
-        let _node_retries = timeout(shared.config.handshake_timeout, sending).await;
+        let sending = write_response(&mut applicant.connection, &response);
+        let _node_retries = timeout(self.shared.config.handshake_timeout, sending).await;
     }
-}
 
-async fn decide(shared: &Shared, key: PublicKey, request: &JoinRequest) -> JoinResponse {
-    let Ok(_permit) = shared.join_permits.try_acquire() else {
-        let reason = "too many nodes join at once";
-        return Err(JoinRefusal::Unavailable(reason.to_owned()));
-    };
-    let now = shared.clock.now();
-    // With a wrong clock, this hub would misjudge the expiry.
-    if shared.clock.samples().fault(now).is_some() {
-        return Err(JoinRefusal::Unavailable("its clock is wrong".to_owned()));
+    async fn decide(&self, key: PublicKey, request: &JoinRequest) -> JoinResponse {
+        let Ok(_permit) = self.permits.try_acquire() else {
+            let reason = "too many nodes join at once";
+            return Err(JoinRefusal::Unavailable(reason.to_owned()));
+        };
+        let now = self.shared.clock.now();
+        // With a wrong clock, this hub would misjudge the expiry.
+        if self.shared.clock.samples().fault(now).is_some() {
+            return Err(JoinRefusal::Unavailable("its clock is wrong".to_owned()));
+        }
+        self.registry.join(key, request, now.unix_ms).await
     }
-    shared.registry.join(key, request, now.unix_ms).await
 }

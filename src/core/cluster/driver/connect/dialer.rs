@@ -9,17 +9,22 @@ use std::{
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_util::{backoff::Backoff, network::is_url};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},
 };
 
+use super::addresses::Addresses;
 use crate::{
     driver::{
         DriverConfig,
-        links::session::{self, GOOD_AFTER, SessionEnd},
-        shared::{Addresses, Shared, UpPeers},
+        links::{
+            peers::UpPeers,
+            session::{GOOD_AFTER, SessionEnd, Sessions},
+        },
+        shared::Shared,
+        topology::overlay::Selection,
     },
-    transport::Role,
+    transport::{Connector, Role},
 };
 
 /// Maximum number of addresses that are tried. If there are more, the first ones in sorted order
@@ -47,80 +52,107 @@ struct Candidate {
     known_as: Option<ReplicaId>,
 }
 
-/// Dials until the driver stops. The addresses can change at any time.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut addresses = shared.addresses.clone();
-    let (ended_sender, mut ended) = mpsc::channel(MAX_ATTEMPTS);
-    let mut up = shared.up.subscribe();
-    let mut selections = shared.selection.subscribe();
-    let mut candidates = BTreeMap::new();
-    loop {
-        let targets = Arc::clone(&addresses.borrow_and_update());
-        update_candidates(&mut candidates, &targets, &shared.config);
-        let connected = Arc::clone(&up.borrow_and_update());
-        let now = Instant::now();
-        let selection = selections.borrow_and_update().clone();
-        let is_selected = |address: &String, candidate: &Candidate| {
-            selection.as_ref().is_none_or(|selection| {
-                selection.contains(address)
-                    || (targets.seeds.contains(address)
-                        && !selection.reaches(address, candidate.known_as))
-            })
-        };
-        for (address, number) in due(&mut candidates, &connected, is_selected, now) {
-            let tasks = &shared.tasks;
-            let shared = Arc::clone(&shared);
-            let ended = ended_sender.clone();
-            tasks.spawn(async move {
-                let attempt = attempt(&shared, &address, number).await;
-                let _stopping = ended.send((address, attempt)).await;
-            });
-        }
-        // An address that is due but was not dialled has a link, is not selected, or waits for
-        // another attempt to end. This loop wakes when that changes. An address that became due
-        // since `now` is dialled at once.
-        let later = candidates.values().map(|candidate| candidate.due);
-        let next = later.filter(|due| *due > now).min();
-        tokio::select! {
-            () = shared.stopping.cancelled() => return,
-            changed = addresses.changed() => if changed.is_err() { return },
-            changed = selections.changed() => if changed.is_err() { return },
-            changed = up.changed() => if changed.is_err() { return },
-            Some((address, attempt)) = ended.recv() => {
-                if let Some(candidate) = candidates.get_mut(&address) {
-                    candidate.record(&attempt);
-                }
-            }
-            () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
-        }
-    }
+/// Opens connections for data. A leaf chooses each address itself, and uses only
+/// [`Self::attempt`].
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) connector: Arc<dyn Connector>,
+    sessions: Arc<Sessions>,
+    /// Changes when a leaf without a link should dial at once. It has the address to try first.
+    pub(crate) redial: watch::Sender<Option<String>>,
 }
 
-/// Dials `address`, and runs the connection until it ends. `number` counts the refused attempts.
-pub(crate) async fn attempt(shared: &Shared, address: &str, number: usize) -> SessionEnd {
-    let connecting = shared.connector.connect(address);
-    let mut redial = shared.redial.subscribe();
-    let connected = tokio::select! {
-        () = shared.stopping.cancelled() => return SessionEnd::Unreachable,
-        // A leaf has one attempt at a time, and this one may wait in a network that it has left.
-        _ = redial.changed() => return SessionEnd::Unreachable,
-        connected = timeout(shared.config.connect_timeout, connecting) => connected,
-    };
-    let error = match connected {
-        Ok(Ok(connection)) => {
-            let role = Role::Dialled { attempt: number };
-            return session::run(shared, connection, role, None).await;
+impl Dialer {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        connector: Arc<dyn Connector>,
+        sessions: Arc<Sessions>,
+    ) -> Self {
+        Self {
+            shared,
+            connector,
+            sessions,
+            redial: watch::Sender::default(),
         }
-        Ok(Err(error)) => error.to_string(),
-        Err(_late) => "connecting took too long".to_owned(),
-    };
-    if is_url(address) {
-        // The cause is often a certificate or a proxy, which an operator must fix.
-        session::refuse_stranger(shared, address, &error);
-    } else {
-        tracing::debug!(address, error, "cannot connect to a peer");
     }
-    SessionEnd::Unreachable
+
+    /// Dials the peers of a hub until the driver stops. The addresses can change at any time.
+    pub(crate) async fn run(
+        self,
+        mut addresses: watch::Receiver<Arc<Addresses>>,
+        mut up: watch::Receiver<Arc<UpPeers>>,
+        mut selections: watch::Receiver<Option<Arc<Selection>>>,
+    ) {
+        let (ended_sender, mut ended) = mpsc::channel(MAX_ATTEMPTS);
+        let mut candidates = BTreeMap::new();
+        loop {
+            let targets = Arc::clone(&addresses.borrow_and_update());
+            update_candidates(&mut candidates, &targets, &self.shared.config);
+            let connected = Arc::clone(&up.borrow_and_update());
+            let now = Instant::now();
+            let selection = selections.borrow_and_update().clone();
+            let is_selected = |address: &String, candidate: &Candidate| {
+                selection.as_ref().is_none_or(|selection| {
+                    selection.contains(address)
+                        || (targets.seeds.contains(address)
+                            && !selection.reaches(address, candidate.known_as))
+                })
+            };
+            for (address, number) in due(&mut candidates, &connected, is_selected, now) {
+                let dialer = self.clone();
+                let ended = ended_sender.clone();
+                self.shared.tasks.spawn(async move {
+                    let attempt = dialer.attempt(&address, number).await;
+                    let _stopping = ended.send((address, attempt)).await;
+                });
+            }
+            // An address that is due but was not dialled has a link, is not selected, or waits for
+            // another attempt to end. This loop wakes when that changes. An address that became due
+            // since `now` is dialled at once.
+            let later = candidates.values().map(|candidate| candidate.due);
+            let next = later.filter(|due| *due > now).min();
+            tokio::select! {
+                () = self.shared.stopping.cancelled() => return,
+                changed = addresses.changed() => if changed.is_err() { return },
+                changed = selections.changed() => if changed.is_err() { return },
+                changed = up.changed() => if changed.is_err() { return },
+                Some((address, attempt)) = ended.recv() => {
+                    if let Some(candidate) = candidates.get_mut(&address) {
+                        candidate.record(&attempt);
+                    }
+                }
+                () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
+            }
+        }
+    }
+
+    /// Dials `address`, and runs the connection to its end. `number` counts the refused attempts.
+    pub(crate) async fn attempt(&self, address: &str, number: usize) -> SessionEnd {
+        let connecting = self.connector.connect(address);
+        let mut redial = self.redial.subscribe();
+        let connected = tokio::select! {
+            () = self.shared.stopping.cancelled() => return SessionEnd::Unreachable,
+            // A leaf has one attempt at a time, and this one may wait in a network it has left.
+            _ = redial.changed() => return SessionEnd::Unreachable,
+            connected = timeout(self.shared.config.connect_timeout, connecting) => connected,
+        };
+        let error = match connected {
+            Ok(Ok(connection)) => {
+                let role = Role::Dialled { attempt: number };
+                return self.sessions.run(connection, role, None).await;
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_late) => "connecting took too long".to_owned(),
+        };
+        if is_url(address) {
+            // The cause is often a certificate or a proxy, which an operator must fix.
+            self.sessions.refuse_stranger(address, &error);
+        } else {
+            tracing::debug!(address, error, "cannot connect to a peer");
+        }
+        SessionEnd::Unreachable
+    }
 }
 
 /// Adds new addresses and removes those that are no longer wanted. Their open links stay.

@@ -13,13 +13,17 @@ use grapevine_sync::{
 use grapevine_util::future::BoxFuture;
 use tokio::{
     io::{self, AsyncReadExt as _},
-    sync::OwnedSemaphorePermit,
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 
-use super::{applicant::Applicant, credentials::CredentialError, refusals::host};
+use super::{
+    applicant::Applicant,
+    credentials::{CredentialError, Credentials},
+    refusals::{Refusals, host},
+};
 use crate::{
-    driver::shared::Shared,
+    driver::{leaf::revocation::Revocation, links::accounts::TrafficStats, shared::Shared},
     join::read_request,
     lost_time::undate_records,
     transport::{
@@ -88,141 +92,194 @@ pub(crate) enum Counterpart {
     Applicant(Applicant),
 }
 
-/// Does both parts of the handshake: the admission, and the introductions. The side that dials
-/// decides the purpose.
-pub(crate) fn establish(
-    shared: &Shared,
-    connection: Connection,
-    role: Role,
-    purpose: Purpose,
-) -> BoxFuture<'_, Result<Counterpart, HandshakeError>> {
-    Box::pin(async move {
-        let config = &shared.config;
-        let began = Instant::now();
-        let keyring = &config.keyring;
-        let cluster = &config.local.cluster;
-        let admission = admit(connection, role, keyring, cluster, config.protocol_version);
-        let mut admitted = timeout(config.handshake_timeout, admission)
-            .await
-            .map_err(|_| HandshakeError::Silent)??;
-        if let PeerIdentity::Applicant(key) = admitted.identity {
-            let reading = read_request(&mut admitted.connection);
-            let request = timeout(config.handshake_timeout, reading)
-                .await
-                .map_err(|_| HandshakeError::Silent)?;
-            return Ok(Counterpart::Applicant(Applicant {
-                key,
-                request: request.map_err(AdmissionError::from)?,
-                connection: admitted.connection,
-            }));
-        }
-        if let PeerIdentity::Leaf(key) = admitted.identity
-            && let Err(error) = shared.credentials.leaf_name(&key)
-        {
-            refuse_key(shared, admitted.connection, &error).await;
-            return Err(HandshakeError::Credential(error));
-        }
-        let handshake = introduce(shared, admitted, role, purpose, began).await?;
-        Ok(Counterpart::Peer(Box::new(handshake)))
-    })
+/// Does the handshakes of a driver, and keeps their results for its status.
+pub(crate) struct Handshaker {
+    shared: Arc<Shared>,
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) revocation: Revocation,
+    pub(crate) refusals: Refusals,
+    pub(crate) accounts: TrafficStats,
+    /// One permit for each accepted connection that has passed the handshake.
+    link_permits: Arc<Semaphore>,
 }
 
-/// Exchanges and checks the introductions. The admission has begun at `began`.
-async fn introduce(
-    shared: &Shared,
-    admitted: AdmittedConnection,
-    role: Role,
-    purpose: Purpose,
-    began: Instant,
-) -> Result<Handshake, HandshakeError> {
-    let config = &shared.config;
-    let identity = admitted.identity;
-    let traffic = shared.accounts.open();
-    let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
-    let local_hello = shared.hello().ok_or(HandshakeError::NotReady)?;
-    let hello = match purpose {
-        Purpose::Data => {
-            let added = shared.store.own_scope().map(|scope| scope.added().to_vec());
-            Message::Hello(local_hello.clone(), added.unwrap_or_default())
+impl Handshaker {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        let Shared { config, store, .. } = &*shared;
+        Self {
+            credentials: Arc::new(Credentials::new(store.clone(), config.keyring.clone())),
+            revocation: Revocation::read(store.directory(), &config.keyring),
+            refusals: Refusals::default(),
+            accounts: TrafficStats::default(),
+            link_permits: Arc::new(Semaphore::new(config.max_links)),
+            shared,
         }
-        Purpose::Calls(endpoint) => Message::CallHello(local_hello.clone(), endpoint),
-    };
-    link.sender.send_control(Frame::encode(&hello)?);
-    let first = timeout(config.handshake_timeout, link.receiver.receive())
-        .await
-        .map_err(|_| HandshakeError::Silent)??;
-    let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
-    let (mut theirs, purpose, added) = match message {
-        Message::Hello(theirs, added) => (theirs, purpose, added),
-        Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint), Vec::new()),
-        Message::Refused(reason) if identity == PeerIdentity::Hub => {
-            return Err(HandshakeError::RefusedByHub(reason));
-        }
-        Message::Revoked(reason) if identity == PeerIdentity::Hub => {
-            shared.revocation.set(true).await;
-            return Err(HandshakeError::RefusedByHub(reason));
-        }
-        _ => return Err(HandshakeError::NoHello),
-    };
-    if identity == PeerIdentity::Hub {
-        // A hub introduces itself only to a valid key.
-        shared.revocation.set(false).await;
     }
-    let is_handover = purpose == Purpose::Calls(EndpointId::ReplicaIds);
-    let checked = shared
-        .credentials
-        .check_introduction(identity, &theirs, is_handover);
-    if let Err(error) = checked.and_then(|()| shared.credentials.check_scope(&theirs, &added)) {
-        send_refusal(&link, &error);
-        link.receiver.trust();
-        let _already_refused = linger(&mut link.receiver).await;
-        return Err(HandshakeError::Credential(error));
-    }
-    compare_clocks(shared, &mut theirs, identity, began);
-    let now = shared.clock.now();
-    let ours = PeerInfo {
-        unix_ms: now.unix_ms,
-        ..local_hello
-    };
-    let checked = check(shared, &ours, &theirs, purpose, now);
-    let permit = match checked.and_then(|()| acquire_permit(shared, role)) {
-        Ok(permit) => permit,
-        Err(refusal) => {
-            if purpose == Purpose::Data {
-                record_refusal(
-                    shared,
-                    &theirs,
-                    visible_address(&link.remote, role),
-                    &refusal,
-                );
-                // The peer may have other limits, so our introduction does not tell it the reason.
-                link.sender
-                    .send_control(Frame::encode(&Message::Refused(refusal.to_string()))?);
-                // Its first messages must not end the link before it has read that.
-                link.receiver.trust();
+
+    /// Does both parts of the handshake: the admission, and the introductions. The side that dials
+    /// decides the purpose.
+    pub(crate) fn establish(
+        &self,
+        connection: Connection,
+        role: Role,
+        purpose: Purpose,
+    ) -> BoxFuture<'_, Result<Counterpart, HandshakeError>> {
+        Box::pin(async move {
+            let config = &self.shared.config;
+            let began = Instant::now();
+            let keyring = &config.keyring;
+            let cluster = &config.local.cluster;
+            let admission = admit(connection, role, keyring, cluster, config.protocol_version);
+            let mut admitted = timeout(config.handshake_timeout, admission)
+                .await
+                .map_err(|_| HandshakeError::Silent)??;
+            if let PeerIdentity::Applicant(key) = admitted.identity {
+                let reading = read_request(&mut admitted.connection);
+                let request = timeout(config.handshake_timeout, reading)
+                    .await
+                    .map_err(|_| HandshakeError::Silent)?;
+                return Ok(Counterpart::Applicant(Applicant {
+                    key,
+                    request: request.map_err(AdmissionError::from)?,
+                    connection: admitted.connection,
+                }));
             }
-            link.sender.finish();
-            let _already_refused = linger(&mut link.receiver).await;
-            return Err(refusal.into());
-        }
-    };
-    let clock = shared.store.confirmed_clock();
-    if purpose == Purpose::Data
-        && clock.has_lost_time(theirs.unix_ms.max(now.unix_ms))
-        && let Some(contact_ms) = clock.last_contact_ms()
-    {
-        undate_records(&shared.store, contact_ms).await;
+            if let PeerIdentity::Leaf(key) = admitted.identity
+                && let Err(error) = self.credentials.leaf_name(&key)
+            {
+                refuse_key(&self.shared, admitted.connection, &error).await;
+                return Err(HandshakeError::Credential(error));
+            }
+            let handshake = self.introduce(admitted, role, purpose, began).await?;
+            Ok(Counterpart::Peer(Box::new(handshake)))
+        })
     }
-    shared.accounts.name(&traffic, &theirs.name);
-    Ok(Handshake {
-        ours,
-        theirs,
-        purpose,
-        base_ms: now.base_ms(),
-        identity,
-        link,
-        permit,
-    })
+
+    /// Exchanges and checks the introductions. The admission has begun at `began`.
+    async fn introduce(
+        &self,
+        admitted: AdmittedConnection,
+        role: Role,
+        purpose: Purpose,
+        began: Instant,
+    ) -> Result<Handshake, HandshakeError> {
+        let shared = &self.shared;
+        let config = &shared.config;
+        let identity = admitted.identity;
+        let traffic = self.accounts.open();
+        let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
+        let local_hello = shared.local.hello().ok_or(HandshakeError::NotReady)?;
+        let hello = match purpose {
+            Purpose::Data => {
+                let added = shared.store.own_scope().map(|scope| scope.added().to_vec());
+                Message::Hello(local_hello.clone(), added.unwrap_or_default())
+            }
+            Purpose::Calls(endpoint) => Message::CallHello(local_hello.clone(), endpoint),
+        };
+        link.sender.send_control(Frame::encode(&hello)?);
+        let first = timeout(config.handshake_timeout, link.receiver.receive())
+            .await
+            .map_err(|_| HandshakeError::Silent)??;
+        let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
+        let (mut theirs, purpose, added) = match message {
+            Message::Hello(theirs, added) => (theirs, purpose, added),
+            Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint), Vec::new()),
+            Message::Refused(reason) if identity == PeerIdentity::Hub => {
+                return Err(HandshakeError::RefusedByHub(reason));
+            }
+            Message::Revoked(reason) if identity == PeerIdentity::Hub => {
+                self.revocation.set(true).await;
+                return Err(HandshakeError::RefusedByHub(reason));
+            }
+            _ => return Err(HandshakeError::NoHello),
+        };
+        if identity == PeerIdentity::Hub {
+            // A hub introduces itself only to a valid key.
+            self.revocation.set(false).await;
+        }
+        let is_handover = purpose == Purpose::Calls(EndpointId::ReplicaIds);
+        let checked = self
+            .credentials
+            .check_introduction(identity, &theirs, is_handover);
+        if let Err(error) = checked.and_then(|()| self.credentials.check_scope(&theirs, &added)) {
+            send_refusal(&link, &error);
+            link.receiver.trust();
+            let _already_refused = linger(&mut link.receiver).await;
+            return Err(HandshakeError::Credential(error));
+        }
+        compare_clocks(shared, &mut theirs, identity, began);
+        let now = shared.clock.now();
+        let ours = PeerInfo {
+            unix_ms: now.unix_ms,
+            ..local_hello
+        };
+        let checked = check(shared, &ours, &theirs, purpose, now);
+        let permit = match checked.and_then(|()| self.acquire_permit(role)) {
+            Ok(permit) => permit,
+            Err(refusal) => {
+                if purpose == Purpose::Data {
+                    self.record_refusal(&theirs, visible_address(&link.remote, role), &refusal);
+                    // The peer may have other limits, so our introduction does not tell it why.
+                    link.sender
+                        .send_control(Frame::encode(&Message::Refused(refusal.to_string()))?);
+                    // Its first messages must not end the link before it has read that.
+                    link.receiver.trust();
+                }
+                link.sender.finish();
+                let _already_refused = linger(&mut link.receiver).await;
+                return Err(refusal.into());
+            }
+        };
+        let clock = shared.store.confirmed_clock();
+        if purpose == Purpose::Data
+            && clock.has_lost_time(theirs.unix_ms.max(now.unix_ms))
+            && let Some(contact_ms) = clock.last_contact_ms()
+        {
+            undate_records(&shared.store, contact_ms).await;
+        }
+        self.accounts.name(&traffic, &theirs.name);
+        Ok(Handshake {
+            ours,
+            theirs,
+            purpose,
+            base_ms: now.base_ms(),
+            identity,
+            link,
+            permit,
+        })
+    }
+
+    fn acquire_permit(&self, role: Role) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+        let acquire = || Arc::clone(&self.link_permits).try_acquire_owned();
+        let permit = (role == Role::Accepted).then(acquire).transpose();
+        permit.map_err(|_| Refusal::TooManyLinks(self.shared.config.max_links))
+    }
+
+    /// Records and logs a refused peer. Warnings are rate-limited for each peer and kind.
+    fn record_refusal(&self, theirs: &PeerInfo, address: &str, refusal: &Refusal) {
+        let kind = match refusal {
+            Refusal::Ourselves => return,
+            Refusal::TooLong(_) => {
+                // Its texts are too long for the log.
+                tracing::debug!("refused a peer: {refusal}");
+                return;
+            }
+            Refusal::Cluster { .. } => "cluster",
+            Refusal::WallClock { .. } => "wall clock",
+            Refusal::LogicalClock { .. } => "logical clock",
+            Refusal::LeafWithLayout => "leaf",
+            Refusal::TooManyLinks(_) => "links",
+        };
+        let now = self.shared.clock.now();
+        self.refusals
+            .record(Some(theirs), address, refusal.to_string(), now);
+        let PeerInfo { name, peer, .. } = theirs;
+        let warning = format!("refused {name} {peer}: {kind}");
+        if self.shared.warnings.is_due(&warning) {
+            let replica = theirs.replica;
+            tracing::warn!("refused the peer {name} ({replica}, {address}): {refusal}");
+        }
+    }
 }
 
 /// Corrects the time in `theirs` for a handshake that `began` a while ago. A leaf whose own clock
@@ -272,12 +329,6 @@ pub(crate) fn visible_address(remote: &str, role: Role) -> &str {
     }
 }
 
-fn acquire_permit(shared: &Shared, role: Role) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
-    let acquire = || Arc::clone(&shared.link_permits).try_acquire_owned();
-    let permit = (role == Role::Accepted).then(acquire).transpose();
-    permit.map_err(|_| Refusal::TooManyLinks(shared.config.max_links))
-}
-
 /// Checks the introduction of a peer. On a connection for data, it also records its clock.
 fn check(
     shared: &Shared,
@@ -306,37 +357,6 @@ fn check(
             }
             Ok(())
         }
-    }
-}
-
-/// Records and logs a refused peer. Warnings are rate-limited for each peer and kind.
-fn record_refusal(shared: &Shared, theirs: &PeerInfo, address: &str, refusal: &Refusal) {
-    let kind = match refusal {
-        Refusal::Ourselves => return,
-        Refusal::TooLong(_) => {
-            // Its texts are too long for the log.
-            tracing::debug!("refused a peer: {refusal}");
-            return;
-        }
-        Refusal::Cluster { .. } => "cluster",
-        Refusal::WallClock { .. } => "wall clock",
-        Refusal::LogicalClock { .. } => "logical clock",
-        Refusal::LeafWithLayout => "leaf",
-        Refusal::TooManyLinks(_) => "links",
-    };
-    shared.refusals.record(
-        Some(theirs),
-        address,
-        refusal.to_string(),
-        shared.clock.now(),
-    );
-    let PeerInfo { name, peer, .. } = theirs;
-    if shared
-        .warnings
-        .is_due(&format!("refused {name} {peer}: {kind}"))
-    {
-        let replica = theirs.replica;
-        tracing::warn!("refused the peer {name} ({replica}, {address}): {refusal}");
     }
 }
 

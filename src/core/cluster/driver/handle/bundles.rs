@@ -8,7 +8,7 @@ use grapevine_sync::{
 
 use crate::driver::{
     control::ControlSender,
-    event_loop::EventLoop,
+    executor::Executor,
     guards::{Guard, Guards},
     store_view::StoreView,
 };
@@ -26,7 +26,7 @@ impl Bundles {
     /// Empty once the driver has stopped.
     pub(crate) async fn export_reports(&self) -> Vec<Report> {
         self.control
-            .request(|EventLoop { engine, shared, .. }| {
+            .request(|Executor { engine, shared, .. }| {
                 engine.export_reports(shared.clock.now(), &StoreView::new(shared))
             })
             .await
@@ -50,7 +50,7 @@ impl Bundles {
         mut repairs: BundleRepairs,
     ) -> Option<(u64, BundleRepairs)> {
         self.control
-            .request(move |EventLoop { engine, shared, .. }| {
+            .request(move |Executor { engine, shared, .. }| {
                 let view = StoreView::new(shared);
                 let differing =
                     engine.compare_bundle(&digests, &mut repairs, &view, shared.clock.now());
@@ -63,7 +63,7 @@ impl Bundles {
     /// Takes the reports of an imported bundle.
     pub(crate) async fn import_reports(&self, reports: Vec<Report>) {
         self.control
-            .submit(|event_loop| event_loop.step(Event::Reports(reports)))
+            .submit(|executor| executor.step(Event::Reports(reports)))
             .await;
     }
 }

@@ -10,7 +10,10 @@ use uuid::Uuid;
 use crate::{
     MemberList,
     calls::{CallConnection, CallLink},
-    driver::{connect::call_links, control::ControlSender, shared::Shared},
+    driver::{
+        connect::call_links::{self, CallDialer},
+        control::ControlSender,
+    },
     mutex::lock,
 };
 
@@ -18,19 +21,18 @@ use crate::{
 #[derive(Clone)]
 pub struct CallLinks {
     pub(super) control: ControlSender,
-    /// A handshake needs most of it.
-    pub(super) shared: Arc<Shared>,
+    pub(super) dialer: Arc<CallDialer>,
     /// The accepted connections of each endpoint, until a caller takes the receiver.
     pub(super) incoming: Arc<Mutex<[Option<mpsc::Receiver<CallLink>>; 4]>>,
 }
 
 impl CallLinks {
     pub(crate) fn is_leaf(&self) -> bool {
-        self.shared.config.local.is_leaf
+        self.dialer.shared.config.local.is_leaf
     }
 
     pub(crate) fn member_list(&self) -> MemberList {
-        MemberList::new(self.shared.store.clone())
+        MemberList::new(self.dialer.shared.store.clone())
     }
 
     /// Returns the connections that other nodes open for the calls of `endpoint`. Returns `None`
@@ -42,7 +44,7 @@ impl CallLinks {
 
     /// Returns the addresses at which to call the node with this store and peer address, in order.
     pub(crate) fn addresses(&self, store: Uuid, peer: &str) -> Vec<String> {
-        call_links::addresses(&self.shared, store, peer)
+        self.dialer.addresses(store, peer)
     }
 
     /// Opens a connection for calls to the node that listens at `address`.
@@ -51,23 +53,24 @@ impl CallLinks {
         address: &str,
         endpoint: EndpointId,
     ) -> Result<(PeerInfo, CallLink), String> {
-        let handshake = call_links::dial(&self.shared, address, endpoint).await?;
+        let handshake = self.dialer.dial(address, endpoint).await?;
         let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
-        let shared = Arc::clone(&self.shared);
+        let dialer = Arc::clone(&self.dialer);
         let identity = handshake.identity;
         let sender = handshake.link.sender.clone();
         let guarding = async move {
-            let link = call_links::ended(&shared, &sender);
-            shared.credentials.guard(identity, &sender, link).await;
+            let link = call_links::ended(&dialer.shared, &sender);
+            let credentials = &dialer.handshaker.credentials;
+            credentials.guard(identity, &sender, link).await;
         };
-        self.shared.tasks.spawn(guarding);
+        self.dialer.shared.tasks.spawn(guarding);
         let (theirs, link) = handshake.into_link(endpoint);
         Ok((theirs, link.into()))
     }
 
     /// Returns the incarnation that listens at `address`; `None` if it is this node itself.
     pub async fn identify(&self, address: &str) -> Result<Option<ReplicaId>, String> {
-        let handshake = call_links::dial(&self.shared, address, EndpointId::Replicas).await?;
+        let handshake = self.dialer.dial(address, EndpointId::Replicas).await?;
         Ok(handshake.map(|handshake| {
             handshake.link.sender.finish();
             handshake.theirs.replica
@@ -78,8 +81,8 @@ impl CallLinks {
     /// that hub knows the leaf. Returns `None` without a link.
     pub async fn hub_connection(&self) -> Option<(Arc<CallConnection>, ReplicaId)> {
         self.control
-            .request(|event_loop| {
-                let link = event_loop.peers.links().next()?;
+            .request(|executor| {
+                let link = executor.peers.links().next()?;
                 Some((link.hub.clone()?, link.ours))
             })
             .await

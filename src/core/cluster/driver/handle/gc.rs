@@ -5,21 +5,18 @@ use std::{
     sync::Arc,
 };
 
-use arc_swap::ArcSwap;
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Horizon, PartitionId};
 use grapevine_sync::engine::{Event, EvictionId, MemberListRead};
 use tokio::sync::watch;
 
-use crate::driver::control::ControlSender;
+use crate::driver::{control::ControlSender, tasks::GcState};
 
 /// Tells the driver for which members garbage collection waits, and which deletions it keeps.
 #[derive(Clone)]
 pub struct Gc {
     pub(super) control: ControlSender,
-    pub(super) horizon: Arc<ArcSwap<Horizon>>,
-    pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
-    pub(super) returned: watch::Receiver<BTreeSet<EvictionId>>,
+    pub(super) state: Arc<GcState>,
 }
 
 impl Gc {
@@ -27,12 +24,12 @@ impl Gc {
     /// Waits for the driver, because this update must not be lost.
     pub async fn set_member_list(&self, member_list: MemberListRead) {
         self.control
-            .submit(move |event_loop| {
-                let us = event_loop.shared.store.identity().store_id;
+            .submit(move |executor| {
+                let us = executor.shared.store.identity().store_id;
                 if !member_list.evicted.contains_key(&us) {
-                    event_loop.shared.returned.send_replace(BTreeSet::new());
+                    executor.gc.returned.send_replace(BTreeSet::new());
                 }
-                event_loop.step(Event::MemberList(member_list));
+                executor.step(Event::MemberList(member_list));
             })
             .await;
     }
@@ -40,10 +37,10 @@ impl Gc {
     /// Sets the horizon: deletions by users that it covers can be garbage-collected once every
     /// member has them. Before the first call, all deletions by users are kept.
     pub async fn set_horizon(&self, horizon: Arc<Horizon>) {
-        if !Arc::ptr_eq(&self.horizon.load(), &horizon) {
-            self.horizon.store(horizon);
+        if !Arc::ptr_eq(&self.state.horizon.load(), &horizon) {
+            self.state.horizon.store(horizon);
             self.control
-                .submit(|event_loop| event_loop.step(Event::HorizonAdvanced))
+                .submit(|executor| executor.step(Event::HorizonAdvanced))
                 .await;
         }
     }
@@ -53,12 +50,12 @@ impl Gc {
     /// date.
     #[must_use]
     pub fn stable(&self) -> watch::Receiver<BTreeMap<PartitionId, VersionVector>> {
-        self.stable.subscribe()
+        self.state.stable.subscribe()
     }
 
     /// Returns the evictions of this store after which it has rejoined every partition.
     #[must_use]
     pub fn returned(&self) -> BTreeSet<EvictionId> {
-        self.returned.borrow().clone()
+        self.state.returned.borrow().clone()
     }
 }

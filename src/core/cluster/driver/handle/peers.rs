@@ -5,22 +5,21 @@ use std::{
     sync::Arc,
 };
 
-use arc_swap::ArcSwap;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::Condition;
 use grapevine_sync::engine::{Engine, Event, LastContact};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::driver::{PeerReport, control::ControlSender, shared::UpPeers, store_view::StoreView};
+use crate::driver::{
+    PeerReport, control::ControlSender, links::peers::PublishedPeers, store_view::StoreView,
+};
 
 /// The state of the peers, and its changes.
 #[derive(Clone)]
 pub struct PeerMonitor {
     pub(super) control: ControlSender,
-    pub(super) up: watch::Sender<Arc<UpPeers>>,
-    pub(super) changes: watch::Sender<u64>,
-    pub(super) conditions: Arc<ArcSwap<BTreeMap<Uuid, Condition>>>,
+    pub(super) published: Arc<PublishedPeers>,
 }
 
 impl PeerMonitor {
@@ -28,23 +27,23 @@ impl PeerMonitor {
     /// driver has stopped.
     pub async fn all(&self) -> Vec<PeerReport> {
         self.control
-            .request(|event_loop| event_loop.reports(Engine::peers))
+            .request(|executor| executor.reports(Engine::peers))
             .await
     }
 
     /// Like [`Self::all`], without the nodes that are away. That is much cheaper in a fleet.
     pub async fn reachable(&self) -> Vec<PeerReport> {
         self.control
-            .request(|event_loop| event_loop.reports(Engine::reachable_peers))
+            .request(|executor| executor.reports(Engine::reachable_peers))
             .await
     }
 
     /// Returns the last contact with each node of [`Self::all`].
     pub async fn last_contacts(&self) -> BTreeMap<ReplicaId, LastContact> {
         self.control
-            .request(|event_loop| {
-                let shared = &event_loop.shared;
-                event_loop
+            .request(|executor| {
+                let shared = &executor.shared;
+                executor
                     .engine
                     .last_contacts(&StoreView::new(shared), shared.clock.now())
             })
@@ -54,7 +53,7 @@ impl PeerMonitor {
     /// Returns the nodes to which links lead, directly or through others.
     pub async fn reachable_ids(&self) -> BTreeSet<ReplicaId> {
         self.control
-            .request(|event_loop| event_loop.engine.reachable().collect())
+            .request(|executor| executor.engine.reachable().collect())
             .await
     }
 
@@ -62,30 +61,30 @@ impl PeerMonitor {
     /// stores.
     #[must_use]
     pub fn conditions(&self) -> Arc<BTreeMap<Uuid, Condition>> {
-        self.conditions.load_full()
+        self.published.conditions.load_full()
     }
 
     /// Returns true if no peer has a link to this node.
     #[must_use]
     pub fn is_alone(&self) -> bool {
-        self.up.borrow().is_empty()
+        self.published.up.borrow().is_empty()
     }
 
     /// Returns a counter that changes whenever a peer connects, disconnects, or sends reports.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changes.subscribe()
+        self.published.changes.subscribe()
     }
 
     /// Returns a receiver that changes whenever a peer connects or disconnects.
     #[must_use]
     pub fn up_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
-        self.up.subscribe()
+        self.published.up.subscribe()
     }
 
     /// Sends a probe to every peer that is up. Dropped if the driver is busy.
     pub fn probe_all(&self) {
         self.control
-            .try_submit(|event_loop| event_loop.step(Event::ProbeAll));
+            .try_submit(|executor| executor.step(Event::ProbeAll));
     }
 }

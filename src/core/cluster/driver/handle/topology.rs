@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Instant,
 };
 
 use arc_swap::ArcSwap;
@@ -11,7 +10,9 @@ use grapevine_crdt::raw::ReplicaId;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::driver::{Hub, control::ControlSender, shared::Addresses};
+use crate::driver::{
+    Hub, connect::addresses::Addresses, control::ControlSender, executor::Executor,
+};
 
 /// The addresses of other nodes, and the choice of the links to them.
 #[derive(Clone)]
@@ -47,10 +48,17 @@ impl Topology {
 
     /// Chooses the links to `hubs`, which include this node. Call it regularly, and before
     /// [`Self::set_addresses`] gets their addresses. Without it, the driver dials every address.
-    pub async fn set_hubs(&self, hubs: BTreeMap<ReplicaId, Hub>) {
-        self.control
-            .request(|event_loop| event_loop.follow_overlay(hubs))
-            .await;
+    pub async fn set_hubs(&self, mut hubs: BTreeMap<ReplicaId, Hub>) {
+        let select = move |executor: &mut Executor| {
+            // A cluster with a layout is a full mesh.
+            if executor.shard_map.map.borrow().is_some() {
+                hubs.clear();
+            }
+            let selector = &mut executor.link_selector;
+            let peers = &mut executor.peers;
+            selector.set_hubs(hubs, &executor.shared, &executor.engine, peers);
+        };
+        self.control.request(select).await;
     }
 
     /// Returns the reachable hubs with their stores, if the cluster is too large for a full mesh.
@@ -63,7 +71,7 @@ impl Topology {
     /// Dials all hubs for a minute. Returns false if this node does so anyway.
     pub async fn request_full_mesh(&self) -> bool {
         self.control
-            .request(|event_loop| event_loop.overlay.request_full_mesh(Instant::now()))
+            .request(|executor| executor.link_selector.request_full_mesh())
             .await
     }
 }

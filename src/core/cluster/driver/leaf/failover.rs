@@ -7,9 +7,12 @@ use grapevine_sync::HubFitness;
 use rand::seq::SliceRandom as _;
 use tokio::time::sleep;
 
-use super::search::{find_hub, ranked_hubs};
+use super::{
+    hub_link::Uplink,
+    search::{find_hub, ranked_hubs},
+};
 use crate::{
-    driver::shared::{Shared, Uplink},
+    driver::{connect::call_links::CallDialer, shared::Shared},
     mutex::lock,
 };
 
@@ -64,7 +67,7 @@ impl Schedule {
 
 /// Waits until the hub is unfit and a fitter one responds. Then it ends the uplink, and returns the
 /// address of that hub.
-pub(super) async fn run(shared: &Shared) -> String {
+pub(super) async fn run(shared: &Shared, calls: &CallDialer) -> String {
     // The random part keeps the leaves of a hub from moving at the same moment.
     let period = shared
         .config
@@ -73,7 +76,7 @@ pub(super) async fn run(shared: &Shared) -> String {
     let mut schedule = Schedule::default();
     loop {
         sleep(period).await;
-        let Some(uplink) = shared.open_uplink() else {
+        let Some(uplink) = calls.uplink.open() else {
             continue;
         };
         let fitness = *lock(&uplink.fitness);
@@ -87,7 +90,7 @@ pub(super) async fn run(shared: &Shared) -> String {
             continue;
         }
         let hub = &uplink.name;
-        if let Some(address) = find_fitter_hub(shared, &uplink, is_first_search).await {
+        if let Some(address) = find_fitter_hub(shared, calls, &uplink, is_first_search).await {
             tracing::warn!(
                 address,
                 "the hub {hub} {problem}; this leaf moves to another"
@@ -108,17 +111,18 @@ pub(super) async fn run(shared: &Shared) -> String {
 
 async fn find_fitter_hub(
     shared: &Shared,
+    calls: &CallDialer,
     uplink: &Uplink,
     is_first_search: bool,
 ) -> Option<String> {
-    let mut hubs = ranked_hubs(shared).await;
+    let mut hubs = ranked_hubs(&shared.store).await;
     hubs.retain(|hub| hub.store_id != uplink.store);
     // A search tries only a few hubs, and the preferred ones may all be unfit.
     if !is_first_search {
         hubs.shuffle(&mut rand::rng());
     }
     let accepts = |store, fitness| uplink.store != store && *lock(&uplink.fitness) < fitness;
-    find_hub(shared, &hubs, &uplink.address, accepts).await
+    find_hub(calls, &hubs, &uplink.address, accepts).await
 }
 
 #[cfg(test)]

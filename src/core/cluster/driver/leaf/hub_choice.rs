@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use grapevine_util::network::is_url;
 use uuid::Uuid;
 
-use crate::driver::shared::Addresses;
+use crate::driver::connect::addresses::Addresses;
 
 /// Returns the position of an address in the order of the leaf with this store. Lower is better.
 pub(crate) fn rank(leaf: Uuid, address: &str) -> [u8; 32] {

@@ -13,7 +13,7 @@ use std::{
 use grapevine_util::network::{ELSEWHERE_V4, ELSEWHERE_V6, source_towards};
 use tokio::{sync::watch::Receiver, time::sleep};
 
-use crate::driver::shared::Addresses;
+use crate::driver::connect::addresses::Addresses;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 

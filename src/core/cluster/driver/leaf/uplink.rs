@@ -15,9 +15,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{failback, failover, hub_choice::RankedAddresses, roaming, search};
 use crate::driver::{
-    connect::dialer,
+    connect::{call_links::CallDialer, dialer::Dialer},
     links::session::{GOOD_AFTER, SessionEnd},
-    shared::Shared,
 };
 
 /// The least and the greatest time between the beginnings of two attempts.
@@ -78,25 +77,31 @@ fn reconnect_jitter(members: usize) -> Duration {
 }
 
 /// Runs a connection to `address`, and then those to better hubs, until one ends by itself.
-async fn connect(shared: &Shared, mut address: String, refused: usize) -> SessionEnd {
+async fn connect(
+    dialer: &Dialer,
+    calls: &CallDialer,
+    mut address: String,
+    refused: usize,
+) -> SessionEnd {
+    let shared = &dialer.shared;
     let mut moved_from = None;
     // It outlasts a move, so the leaf returns ever later to a hub that keeps failing.
     let mut backoff = Backoff::new(shared.config.failback_period, failback::MAX_PERIOD);
     loop {
         address = {
-            let mut session = pin!(dialer::attempt(shared, &address, refused));
+            let mut session = pin!(dialer.attempt(&address, refused));
             let better = tokio::select! {
                 // If a move fails, the outage begins with the end of the link before it.
                 end = &mut session => return moved_from.unwrap_or(end),
-                better = failback::run(shared, &mut backoff) => better,
-                fitter = failover::run(shared) => fitter,
-                () = roaming::route_lost(&shared.addresses, &address) => {
+                better = failback::run(shared, calls, &mut backoff) => better,
+                fitter = failover::run(shared, calls) => fitter,
+                () = roaming::route_lost(&calls.addresses, &address) => {
                     tracing::info!("the network of this leaf has changed, so it dials again");
                     // This ends the link, or else the attempt to connect.
-                    if let Some(uplink) = shared.open_uplink() {
+                    if let Some(uplink) = calls.uplink.open() {
                         uplink.sender.abort();
                     }
-                    shared.redial.send_replace(None);
+                    dialer.redial.send_replace(None);
                     return session.await;
                 }
             };
@@ -106,10 +111,12 @@ async fn connect(shared: &Shared, mut address: String, refused: usize) -> Sessio
     }
 }
 
-/// Keeps one connection until the driver stops. The addresses can change at any time.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut addresses = shared.addresses.clone();
-    let mut redial = shared.redial.subscribe();
+/// Keeps one connection until the driver stops. The addresses can change at any time. `calls` knows
+/// them and the link, and asks other hubs for their fitness.
+pub(crate) async fn run(dialer: Dialer, calls: Arc<CallDialer>) {
+    let shared = &dialer.shared;
+    let mut addresses = calls.addresses.clone();
+    let mut redial = dialer.redial.subscribe();
     let mut rotation = Rotation::default();
     let mut outage_began = Instant::now();
     // For each address, the attempts that were refused at the handshake. They choose the secret.
@@ -128,18 +135,22 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let refused = refusals.entry(address.clone()).or_default();
         let began = Instant::now();
         let mut jitter = Duration::ZERO;
-        match connect(&shared, address.clone(), *refused).await {
+        match connect(&dialer, &calls, address.clone(), *refused).await {
             SessionEnd::Closed { lasted, .. } => {
                 *refused = 0;
                 if lasted >= GOOD_AFTER {
                     rotation = Rotation {
-                        preferred: shared.uplink.load_full().map(|link| link.address.clone()),
+                        preferred: calls
+                            .uplink
+                            .last
+                            .load_full()
+                            .map(|link| link.address.clone()),
                         attempts: 0,
                     };
                     outage_began = Instant::now();
                     // What happened during this link says nothing about the next one.
                     redial.mark_unchanged();
-                    jitter = reconnect_jitter(search::members(&shared).await.len());
+                    jitter = reconnect_jitter(search::members(&shared.store).await.len());
                 }
             }
             SessionEnd::Refused => *refused = refused.wrapping_add(1),
@@ -151,7 +162,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         tokio::select! {
             () = shared.stopping.cancelled() => {}
             () = paused => {}
-            () = roaming::route_found(&shared.addresses, address) => outage_began = Instant::now(),
+            () = roaming::route_found(&calls.addresses, address) => outage_began = Instant::now(),
             _ = redial.changed() => {
                 rotation = Rotation {
                     preferred: redial.borrow().clone().or(rotation.preferred),

@@ -7,7 +7,7 @@
 //! - a few absent hubs, at random. One such link ends a network partition;
 //! - its seeds, unless links already lead to them.
 //!
-//! This module does no I/O. `dialer` opens the links, and `surplus_links` closes them.
+//! This module does no I/O. `dialer` opens the links, and `link_selector` closes them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

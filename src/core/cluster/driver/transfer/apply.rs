@@ -1,7 +1,7 @@
 //! Passes the operations from peers to the store, in order, so that the event loop need not wait
 //! for it.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Claim, Op, Outcome};
@@ -9,9 +9,9 @@ use grapevine_store::StoreError;
 use grapevine_sync::engine::{Event, Ticket};
 use grapevine_telemetry::traces::ApplySpans;
 use grapevine_util::future::boxed;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::SendError};
 
-use crate::driver::shared::{MemoryPermits, Shared};
+use crate::driver::{links::inbound::MemoryPermits, shared::Shared};
 
 /// Maximum number of operations that wait for the store's queue. If there are more, the event loop
 /// stops reading from the links.
@@ -30,13 +30,47 @@ pub(crate) struct PendingOp {
     pub(crate) memory: Option<MemoryPermits>,
 }
 
-/// Starts the task that applies the operations, and sends their outcomes to `results`.
-pub(crate) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> mpsc::Sender<PendingOp> {
-    let (sender, queue) = mpsc::channel(MAX_QUEUED_OPS);
-    shared
-        .tasks
-        .spawn(boxed(run(Arc::clone(shared), queue, results)));
-    sender
+/// The queue of the task that applies the operations.
+pub(crate) struct ApplyQueue {
+    sender: mpsc::Sender<PendingOp>,
+    /// Operations that did not fit into the channel. While there are any, the event loop reads no
+    /// messages. So this holds at most the operations of one message and of the running pulls.
+    backlog: VecDeque<PendingOp>,
+}
+
+impl ApplyQueue {
+    /// Starts the task, which sends the outcomes to `results`.
+    pub(crate) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> Self {
+        let (sender, queue) = mpsc::channel(MAX_QUEUED_OPS);
+        let task = run(Arc::clone(shared), queue, results);
+        shared.tasks.spawn(boxed(task));
+        let backlog = VecDeque::new();
+        Self { sender, backlog }
+    }
+
+    /// Passes an operation to the store. It waits behind the backlog, so the order is kept.
+    pub(crate) fn push(&mut self, op: PendingOp) {
+        if self.backlog.is_empty()
+            && let Ok(permit) = self.sender.try_reserve()
+        {
+            permit.send(op);
+        } else {
+            self.backlog.push_back(op);
+        }
+    }
+
+    pub(crate) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// Waits for room, and passes on one operation of the backlog. Cancel safe.
+    pub(crate) async fn advance(&mut self) -> Result<(), SendError<()>> {
+        let permit = self.sender.reserve().await?;
+        if let Some(op) = self.backlog.pop_front() {
+            permit.send(op);
+        }
+        Ok(())
+    }
 }
 
 /// Checks the vector of a peer before `op` joins it with ours.

@@ -1,55 +1,63 @@
 //! Encodes pushes, and passes them to the links.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::{Dot, ReplicaId, Timestamp};
 use grapevine_model::CommitRecord;
 
 use crate::{
-    driver::event_loop::{EventLoop, Push},
+    driver::{links::peers::Peers, shared::Shared},
     transport::{Frame, FrameError},
 };
 
 /// The approximate size of a frame of pushes. A larger commit is split.
 const PUSH_FRAME_BYTES: usize = 256 * 1024;
 
-impl EventLoop {
-    /// Sends the pushes of one step. The engine forwards records one by one, but each peer gets
-    /// them together, because a burst of small frames would fill its queue.
-    pub(crate) fn push(&self, pushes: &[Push], clock: Timestamp) {
-        if let [(replicas, records)] = pushes {
-            return self.push_records(replicas, clock, &records.iter().collect::<Vec<_>>());
-        }
-        let mut by_peer = BTreeMap::<ReplicaId, Vec<usize>>::new();
-        for (index, (replicas, _)) in pushes.iter().enumerate() {
-            for replica in replicas {
-                by_peer.entry(*replica).or_default().push(index);
-            }
-        }
-        let mut by_indexes = BTreeMap::<Vec<usize>, Vec<ReplicaId>>::new();
-        for (replica, indexes) in by_peer {
-            by_indexes.entry(indexes).or_default().push(replica);
-        }
-        for (indexes, replicas) in by_indexes {
-            let records = indexes.iter().flat_map(|index| pushes[*index].1.iter());
-            self.push_records(&replicas, clock, &records.collect::<Vec<_>>());
+/// Records, and the peers that get them.
+pub(crate) type Push = (Vec<ReplicaId>, Arc<[CommitRecord]>);
+
+/// Sends the pushes of one step. The engine forwards records one by one, but each peer gets
+/// them together, because a burst of small frames would fill its queue.
+pub(crate) fn send(shared: &Shared, peers: &Peers, pushes: &[Push], clock: Timestamp) {
+    if let [(replicas, records)] = pushes {
+        let records: Vec<_> = records.iter().collect();
+        return push_records(shared, peers, replicas, clock, &records);
+    }
+    let mut by_peer = BTreeMap::<ReplicaId, Vec<usize>>::new();
+    for (index, (replicas, _)) in pushes.iter().enumerate() {
+        for replica in replicas {
+            by_peer.entry(*replica).or_default().push(index);
         }
     }
+    let mut by_indexes = BTreeMap::<Vec<usize>, Vec<ReplicaId>>::new();
+    for (replica, indexes) in by_peer {
+        by_indexes.entry(indexes).or_default().push(replica);
+    }
+    for (indexes, replicas) in by_indexes {
+        let records = indexes.iter().flat_map(|index| pushes[*index].1.iter());
+        let records: Vec<_> = records.collect();
+        push_records(shared, peers, &replicas, clock, &records);
+    }
+}
 
-    /// Sends records to several peers. Encodes them only once.
-    fn push_records(&self, replicas: &[ReplicaId], clock: Timestamp, records: &[&CommitRecord]) {
-        let last =
-            |record: &&CommitRecord| (record.partition, Dot::new(record.replica, record.upto));
-        let reused_dots = self.shared.store.reused_dots();
-        reused_dots.note_pushed(records.iter().map(last));
-        let mut frames = Vec::new();
-        if let Err(error) = push_frames(clock, records, &mut frames) {
-            self.shared.warn(&format!("cannot send a push: {error}"));
-        }
-        for sender in replicas.iter().filter_map(|peer| self.peers.sender(*peer)) {
-            for frame in &frames {
-                sender.push(frame.clone());
-            }
+/// Sends records to several peers. Encodes them only once.
+fn push_records(
+    shared: &Shared,
+    peers: &Peers,
+    replicas: &[ReplicaId],
+    clock: Timestamp,
+    records: &[&CommitRecord],
+) {
+    let last = |record: &&CommitRecord| (record.partition, Dot::new(record.replica, record.upto));
+    let reused_dots = shared.store.reused_dots();
+    reused_dots.note_pushed(records.iter().map(last));
+    let mut frames = Vec::new();
+    if let Err(error) = push_frames(clock, records, &mut frames) {
+        shared.warn(&format!("cannot send a push: {error}"));
+    }
+    for sender in replicas.iter().filter_map(|peer| peers.sender(*peer)) {
+        for frame in &frames {
+            sender.push(frame.clone());
         }
     }
 }
