@@ -29,7 +29,7 @@ use crate::{
         raw_property::RAW_PREFIX,
     },
     read_contact,
-    undo::trash::deletion_mark,
+    undo::trash::deletion_tombstone,
 };
 
 /// The dot and the time of a write, and the data that its cells depend on.
@@ -166,7 +166,12 @@ pub fn delete_merged(
         return Vec::new();
     }
     let mut cells = LwwMapView::new(entity).remove(stamp.dot);
-    cells.extend(deletion_mark(entity, merged_into, stamp.dot, stamp.time));
+    cells.extend(deletion_tombstone(
+        entity,
+        merged_into,
+        stamp.dot,
+        stamp.time,
+    ));
     cells
 }
 

@@ -20,7 +20,7 @@ use crate::{
     ContactDraft, Creation, NewContact, Region, WriteStamp,
     fields::{attributes::NAME, entries::part_writes, rules::InvalidField},
     identity::uid::{derived, first},
-    undo::trash::deletion_mark,
+    undo::trash::deletion_tombstone,
 };
 
 /// An offline edit of a contact.
@@ -97,8 +97,8 @@ pub fn created_key(id: Uuid) -> String {
 
 /// Returns the writes that have deleted the contact.
 fn deletions(entity: &Entity) -> impl Iterator<Item = Dot> {
-    let marks = entity.attributes(DELETION_PREFIX);
-    marks
+    let tombstones = entity.attributes(DELETION_PREFIX);
+    tombstones
         .flat_map(|(_, field)| field.cells())
         .map(|cell| cell.dot)
 }
@@ -111,11 +111,14 @@ fn is_deleted_online(entity: &Entity) -> bool {
 
 /// Returns true if somebody else has deleted the contact after the time of the edit.
 fn is_deleted_later(offline: &OfflineWrite<'_>, context: MergeContext<'_>) -> bool {
-    let marks = offline.entity.attributes(DELETION_PREFIX);
-    marks.flat_map(|(_, field)| field.cells()).any(|mark| {
-        let is_known = context.own.contains(&mark.dot) || offline.seen.covers(mark.dot);
-        !is_known && mark.rank.time().unix_ms() > context.edit_time.unix_ms()
-    })
+    let tombstones = offline.entity.attributes(DELETION_PREFIX);
+    tombstones
+        .flat_map(|(_, field)| field.cells())
+        .any(|tombstone| {
+            let is_known =
+                context.own.contains(&tombstone.dot) || offline.seen.covers(tombstone.dot);
+            !is_known && tombstone.rank.time().unix_ms() > context.edit_time.unix_ms()
+        })
 }
 
 fn stamp<'a>(offline: &OfflineWrite<'_>, context: MergeContext<'a>) -> WriteStamp<'a> {
@@ -276,7 +279,7 @@ impl OfflineOperation for Operation {
                 let (mut cells, outcome) = remove(offline, dot, &patch::later_value);
                 if !cells.is_empty() {
                     // The trash shows when the contact disappeared for everybody else.
-                    cells.extend(deletion_mark(offline.entity, None, dot, context.time));
+                    cells.extend(deletion_tombstone(offline.entity, None, dot, context.time));
                 }
                 (cells, outcome)
             }),

@@ -40,17 +40,18 @@ impl Deletion {
         }
         let name = stored_field(entity, NAME);
         let name = name.map(Field::winner)?;
-        let marks = entity.attributes(DELETION_PREFIX);
-        let marks = marks.map(|(mark, field)| (&mark[DELETION_PREFIX.len()..], field.winner()));
+        let tombstones = entity.attributes(DELETION_PREFIX);
+        let tombstones =
+            tombstones.map(|(key, field)| (&key[DELETION_PREFIX.len()..], field.winner()));
         // A repair of the clock can write a removal without such a tombstone.
-        let (merged_into, mark) = marks
+        let (merged_into, tombstone) = tombstones
             .max_by_key(|(_, cell)| (cell.rank, cell.dot))
             .unwrap_or(("", name));
         Some(Self {
             name: String::from_utf8_lossy(name.bytes()?).into_owned(),
-            at: mark.rank.time(),
-            by: mark.dot.replica,
-            author: author_of(entity, mark.dot),
+            at: tombstone.rank.time(),
+            by: tombstone.dot.replica,
+            author: author_of(entity, tombstone.dot),
             merged_into: (!merged_into.is_empty()).then(|| merged_into.to_owned()),
         })
     }
@@ -81,7 +82,7 @@ pub fn last_state(entity: &Entity) -> Cow<'_, Entity> {
 }
 
 /// Returns the tombstone which records that the write `dot` deletes `entity` at `time`.
-pub(crate) fn deletion_mark(
+pub(crate) fn deletion_tombstone(
     entity: &Entity,
     merged_into: Option<&str>,
     dot: Dot,
