@@ -9,12 +9,14 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
 from support.tools import ROOT, npm_install, require, run
 
 FOLDER = Path(__file__).parent
+NO_PROXY = {name: value for name, value in os.environ.items() if "proxy" not in name.lower()}
 STREAMS = ("/stream", "/watch")
 BATCH = {"writes": [{"collection": "counters", "op": "increment", "key": "a", "by": 7}]}
 # This note makes the list of contacts long enough to be compressed.
@@ -51,58 +53,84 @@ STEPS = [
 ]
 
 
-# Each of these fixtures is a function that returns the command for one request. The command prints
-# the body of the response as it arrives, and fails if the status is an error.
+# Each of the fixtures below is a function that sends a request with a method, a URL and a body. It
+# returns the body of the response, or the first event of a stream. It fails after an error status.
 
 
-@pytest.fixture
-def curl():
-    def command(method, url, body):
-        data = ["--json", body] if body else ["-d", ""] if method == "POST" else []
-        return [require("curl", "curl"), "-sSN", "--fail-with-body", "-X", method, *data, url]
-
-    return command
-
-
-@pytest.fixture
-def wget():
-    def command(method, url, body):
-        data = ["--header=Content-Type: application/json", f"--body-data={body}"] if body else []
-        data = ["--body-data="] if method == "POST" and not body else data
-        return [require("wget", "wget"), "-nv", "-O-", f"--method={method}", *data, url]
-
-    return command
-
-
-@pytest.fixture
-def axios(monkeypatch):
-    monkeypatch.setenv("NODE_PATH", str(npm_install(FOLDER)))
-    return lambda *request: ["node", FOLDER / "with_axios.cjs", *request]
-
-
-@pytest.fixture
-def fetch():
-    return lambda *request: [require("node", "nodejs"), FOLDER / "with_fetch.mjs", *request]
-
-
-@pytest.fixture
-def requests():
-    return lambda *request: [sys.executable, FOLDER / "with_requests.py", *request]
-
-
-@pytest.fixture
-def java(tmp_path):
-    run(require("javac", "default-jdk-headless"), "-d", tmp_path, FOLDER / "WithHttpClient.java")
-    return lambda *request: ["java", "-cp", tmp_path, "WithHttpClient", *request]
-
-
-def first_event(command, env):
-    """Returns the data of the first event of a stream."""
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=env) as process:
+def output(command, url):
+    """Runs a program that sends one request."""
+    if not url.partition("?")[0].endswith(STREAMS):
+        return run(*command, url, env=NO_PROXY).stdout
+    with subprocess.Popen([*command, url], stdout=PIPE, text=True, env=NO_PROXY) as process:
         try:
             return next(line for line in process.stdout if line.startswith("data: {"))
         finally:
             process.kill()
+
+
+def script(*command, **variables):
+    """Runs one script for all requests, because its start takes much longer than a request.
+
+    The script reads each request as a line with tabs. It prints the first line of the response
+    that has a JSON object, or an empty line. After an error status, it ends.
+    """
+
+    def send(method, url, body):
+        print(method, url, body, sep="\t", file=process.stdin, flush=True)
+        line = process.stdout.readline()
+        assert line, f"{method} {url} failed"
+        assert line.startswith("data: {") == url.partition("?")[0].endswith(STREAMS)
+        return line
+
+    env = NO_PROXY | variables
+    with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, text=True, env=env) as process:
+        yield send
+        process.kill()
+
+
+@pytest.fixture
+def curl():
+    command = [require("curl", "curl"), "-sSN", "--fail-with-body"]
+
+    def send(method, url, body):
+        data = ["--json", body] if body else ["-d", ""] if method == "POST" else []
+        return output([*command, "-X", method, *data], url)
+
+    return send
+
+
+@pytest.fixture
+def wget():
+    command = [require("wget", "wget"), "-nv", "-O-"]
+
+    def send(method, url, body):
+        data = ["--header=Content-Type: application/json", f"--body-data={body}"] if body else []
+        data = ["--body-data="] if method == "POST" and not body else data
+        return output([*command, f"--method={method}", *data], url)
+
+    return send
+
+
+@pytest.fixture
+def axios():
+    yield from script("node", FOLDER / "with_axios.cjs", NODE_PATH=npm_install(FOLDER))
+
+
+@pytest.fixture
+def fetch():
+    yield from script(require("node", "nodejs"), FOLDER / "with_fetch.mjs")
+
+
+@pytest.fixture
+def requests():
+    yield from script(sys.executable, FOLDER / "with_requests.py")
+
+
+@pytest.fixture
+def java():
+    # With the compiler of the JDK, `java` can run a source file.
+    require("javac", "default-jdk-headless")
+    yield from script("java", "-XX:TieredStopAtLevel=1", FOLDER / "WithHttpClient.java")
 
 
 def test_the_steps_cover_the_table_of_daily_operations():
@@ -114,17 +142,12 @@ def test_the_steps_cover_the_table_of_daily_operations():
 
 @pytest.mark.parametrize("client", ["curl", "wget", "axios", "fetch", "requests", "java"])
 def test_the_daily_operations_work(node, request, client):
-    make_command = request.getfixturevalue(client)
-    env = {name: value for name, value in os.environ.items() if "proxy" not in name.lower()}
+    send = request.getfixturevalue(client)
     node.call("PUT", "/v1/contacts/ada", {"name": "Ada"})
     _, position = node.changes()
     for operation, query, body, expected in STEPS:
         method, path = operation.format(key="a", id="ada").split()
         url = f"http://{node.http}{path}?{query.format(position=position)}".rstrip("?")
-        command = make_command(method, url, json.dumps(body) if body else "")
-        if path.endswith(STREAMS):
-            assert expected in first_event(command, env), operation
-        else:
-            assert expected in run(*command, env=env).stdout, operation
+        assert expected in send(method, url, json.dumps(body) if body else ""), operation
         if method == "DELETE":
             assert node.send("GET", path).status == 404, operation

@@ -1,14 +1,18 @@
-// Sends one request with axios: METHOD URL JSON.
+// Sends requests with axios. test_default_settings.py describes the input and the output.
+const { createInterface } = require("node:readline");
 const axios = require("axios");
 
-async function main(method, url, body) {
-  if (/\/(stream|watch)/.test(url)) {
-    const response = await axios.get(url, { responseType: "stream" });
-    response.data.pipe(process.stdout);
-  } else {
+async function send(method, url, body) {
+  if (!/\/(stream|watch)/.test(url)) {
     const response = await axios[method.toLowerCase()](url, body ? JSON.parse(body) : undefined);
-    console.log(JSON.stringify(response.data));
+    return JSON.stringify(response.data);
   }
+  const response = await axios.get(url, { responseType: "stream" });
+  for await (const line of createInterface(response.data)) if (line.includes("{")) return line;
 }
 
-main(...process.argv.slice(2));
+async function main() {
+  for await (const line of createInterface(process.stdin)) console.log(await send(...line.split("\t")));
+}
+
+main();
