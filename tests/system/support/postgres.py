@@ -23,8 +23,7 @@ def find_programs():
 @contextlib.contextmanager
 def run_postgres():
     """Runs an empty server on a Unix socket, and yields its connection string."""
-    if not find_programs():
-        install_packages("postgresql")
+    install_packages("postgresql", unless=find_programs)
     if not (programs := find_programs()):
         skip("PostgreSQL is missing (Debian: postgresql)")
     # PostgreSQL refuses to run as root, and another user cannot enter the directories of pytest.

@@ -1,5 +1,7 @@
 """Runs the programs that the tests need, and installs them in CI."""
 
+import contextlib
+import fcntl
 import importlib.util
 import os
 import re
@@ -7,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
@@ -19,6 +22,9 @@ LICENCES = ["LICENSE-APACHE", "LICENSE-MIT"]
 IS_CI = os.environ.get("CI") == "true"
 # The timeout of a test that compiles the workspace.
 BUILD_TIMEOUT_S = 3 * 3600
+# A loopback address that no other process uses. While a node is stopped, a parallel test could take
+# its port on 127.0.0.1, but not on this address.
+OWN_HOST = str(IPv4Address("127.1.0.0") + os.getpid())
 
 
 def run(*command, check=True, **options):
@@ -53,6 +59,11 @@ def setup_commands(path):
     return "".join(lines).replace("\\\n", "").splitlines()
 
 
+def slow(*values):
+    """Returns a case of `parametrize` that runs only in the nightly run."""
+    return pytest.param(*values, marks=pytest.mark.slow)
+
+
 def skip(reason):
     """Skips a test that cannot run on this machine. With CI=true, the test fails instead."""
     __tracebackhide__ = True
@@ -61,26 +72,39 @@ def skip(reason):
     pytest.skip(reason)
 
 
-def install_packages(*packages):
+@contextlib.contextmanager
+def locked(directory):
+    """Runs the block while no other process has the lock of `directory`, as `flock` does."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def install_packages(*packages, unless=lambda: False):
     """Installs Debian packages, but only as root and with CI=true: other machines must not change.
 
-    Returns whether it installed them.
+    It installs nothing if the function `unless` returns true. Returns whether it may install.
     """
-    if not (packages and IS_CI and os.geteuid() == 0):
+    if not (packages and IS_CI and os.geteuid() == 0 and shutil.which("apt-get")):
         return False
-    # The scripts in .ci/ may install packages at the same time, and apt does not wait for its lock.
-    lock = ["flock", "/var/lib/apt"]
-    run(*lock, "timeout", 60, "apt-get", "update", "-qq", check=False)
-    install = ["apt-get", "install", "-qq", "--no-install-recommends", *packages]
-    run(*lock, "timeout", 300, *install, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"})
+    install = ["timeout", 300, "apt-get", "install", "-qq", "--no-install-recommends", *packages]
+    env = os.environ | {"DEBIAN_FRONTEND": "noninteractive"}
+    # Parallel tests and the scripts in .ci/ install too, and apt does not wait for its lock.
+    # `unless` needs the lock too, or it could find a package that is only half installed.
+    with locked("/var/lib/apt"):
+        if not unless() and run(*install, env=env, check=False).returncode != 0:
+            run("timeout", 60, "apt-get", "update", "-qq", check=False)
+            run(*install, env=env)
     return True
 
 
 def require(program, *debian_packages):
     """Returns the path of a program. If it is missing, this installs it or calls `skip`."""
     __tracebackhide__ = True
-    if not shutil.which(program):
-        install_packages(*debian_packages)
+    install_packages(*debian_packages, unless=lambda: shutil.which(program))
     path = shutil.which(program)
     if not path:
         hint = f" (Debian: {' '.join(debian_packages)})" if debian_packages else ""
@@ -130,11 +154,12 @@ def npm_install(folder):
     require("npm", "npm")
     prefix = INSTALL_DIR / f"{folder.name}-npm"
     prefix.mkdir(parents=True, exist_ok=True)
-    for name in ("package.json", "package-lock.json"):
-        shutil.copy(folder / name, prefix)
     flags = ["--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts"]
-    # Unlike `npm ci`, this keeps the libraries of the last run. It also follows the lock file.
-    result = run("npm", "install", *flags, cwd=prefix, check=False)
+    with locked(prefix):
+        for name in ("package.json", "package-lock.json"):
+            shutil.copy(folder / name, prefix)
+        # Unlike `npm ci`, this keeps the libraries of the last run. It also follows the lock file.
+        result = run("npm", "install", *flags, cwd=prefix, check=False)
     if result.returncode != 0:
         skip(f"{folder.name}/package.json cannot be installed: {result.stderr}")
     return prefix / "node_modules"
