@@ -353,10 +353,12 @@ export class ReverseProxy {
  * @returns {Promise<T>}
  */
 export async function until(holds, what, seconds = 30) {
-  for (const deadline = Date.now() + seconds * 1_000; Date.now() < deadline;) {
+  const deadline = Date.now() + seconds * 1_000;
+  // The pauses grow, because each try takes CPU time from the work that the test waits for.
+  for (let pauseMs = 20; Date.now() < deadline; pauseMs = Math.min(pauseMs * 1.2, 200)) {
     const result = await holds();
     if (result) return result;
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   throw new Error(`did not happen in ${seconds} s: ${what}`);
 }
