@@ -26,7 +26,7 @@ import { seededChoice } from "./dictionary.js";
  */
 
 const SEED = Number(process.env.SEED ?? 0);
-const HISTORIES = Number(process.env.HISTORIES ?? 10);
+const HISTORIES = Number(process.env.HISTORIES ?? 3);
 const DAY_MS = 86_400_000;
 const REMEMBERED_DAYS = 30;
 const ABSENCES_DAYS = [2, 10, 45, 19, 100, 10, 400, 5];

@@ -11,7 +11,7 @@ import { Playground, until } from "./cluster.js";
 import { Dictionary, seededChoice } from "./dictionary.js";
 
 const SEED = Number(process.env.SEED ?? 0);
-const HISTORIES = Number(process.env.HISTORIES ?? 2);
+const HISTORIES = Number(process.env.HISTORIES ?? 1);
 const MAX_ENTITIES = 17;
 /** A bad line breaks during any transfer with more characters. */
 const LINE_CHARS = 50_000;

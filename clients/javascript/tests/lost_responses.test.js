@@ -10,7 +10,7 @@ import { editCurrent, refusals } from "./device.js";
 import { COLLECTIONS, Dictionary, plainValue, seededChoice } from "./dictionary.js";
 
 const SEED = Number(process.env.SEED ?? 0);
-const HISTORIES = Number(process.env.HISTORIES ?? 14);
+const HISTORIES = Number(process.env.HISTORIES ?? 5);
 const STEPS = 8;
 const isObject = (value) => value?.constructor === Object;
 

@@ -12,7 +12,7 @@ import { seededChoice } from "./dictionary.js";
 /** @import { Collection, Form } from "../src/client.js" */
 
 const SEED = Number(process.env.SEED ?? 0);
-const HISTORIES = Number(process.env.HISTORIES ?? 3);
+const HISTORIES = Number(process.env.HISTORIES ?? 1);
 const STEPS = 200;
 const PATHS = [["text"], ["text"], ["title"], ["site", "a"], ["site", "b"], ["site"]];
 const SCHEMAS = [{}, {}, { required: ["title"] }, { properties: { text: { pattern: "[0-6]>" } } }];

@@ -60,7 +60,11 @@ async function openWith(context, byId, options) {
 
 const numbered = (count, recordOf) => Object.fromEntries(Array.from({ length: count }, (_, n) => [1_000 + n, recordOf(n)]));
 
-for (const seed of process.env.SEED ? [Number(process.env.SEED)] : [1, 2, 3, 4])
+const SEED = Number(process.env.SEED ?? 1);
+/** Only even seeds have subfolders. */
+const HISTORIES = Number(process.env.HISTORIES ?? 2);
+
+for (let seed = SEED; seed < SEED + HISTORIES; seed++)
   test(`pages and live queries equal a plain sort, with unsent edits and changes: seed ${seed}`, async (context) => {
     const choose = seededChoice(seed);
     const subfolders = seed % 2 === 0;

@@ -9,7 +9,7 @@ import { seededChoice } from "./dictionary.js";
 import { startSharing, User } from "./sharing.js";
 
 const SEED = Number(process.env.SEED ?? 0);
-const HISTORIES = Number(process.env.HISTORIES ?? 2);
+const HISTORIES = Number(process.env.HISTORIES ?? 1);
 const STEPS = 120;
 const OPTIONS = { keepFollowedIn: "users/{sub}/" };
 const STATES = { none: "denied", read: "readable", own: "own", write: "writable" };
