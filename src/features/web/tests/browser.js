@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { chromium } from "playwright-core";
+import { until } from "../../../../clients/javascript/tests/cluster.js";
 
 const axe = await readFile(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 /** Chromium without its user interface needs half the CPU time. */
@@ -37,15 +38,22 @@ function launchOptions(flags) {
  * Opens a node's page as a new person, with a browser profile of their own.
  * @param {import("playwright-core").Browser} browser
  * @param {string} url
- * @param {{ width?: number, colorScheme?: "light" | "dark", locale?: string, height?: number, token?: string, timezoneId?: string, serviceWorkers?: "block" }} [options]
- *   With `token`, the person is signed in, and keeps a copy.
+ * @param {{ width?: number, colorScheme?: "light" | "dark", locale?: string, height?: number, token?: string, timezoneId?: string, serviceWorkers?: "allow" }} [options]
+ *   With `token`, the person is signed in, and keeps a copy. The service worker fetches and stores each file of the page, which
+ *   takes more CPU time than most tests. So only a test that loads the page or a view offline allows it.
  */
 export async function visit(browser, url, { width = 1300, height = 800, token, ...options } = {}) {
   const stored = token && { token, keepCopy: token.split(".")[1] };
   const localStorage = Object.entries(stored ?? {}).map(([name, value]) => ({ name, value }));
   const origins = token ? [{ origin: new URL(url).origin, localStorage }] : [];
   const storageState = { cookies: [], origins };
-  const context = await browser.newContext({ viewport: { width, height }, locale: "en", storageState, ...options });
+  const context = await browser.newContext({
+    viewport: { width, height },
+    locale: "en",
+    serviceWorkers: "block",
+    storageState,
+    ...options,
+  });
   const page = await context.newPage();
   /** @type {string[]} */
   const errors = [];
@@ -80,6 +88,11 @@ export async function extendFormTimeout(page) {
   page.setDefaultTimeout(45_000);
 }
 
+/** Waits until the service worker can open the page without its node. @param {Page} page */
+export function untilCached(page, path = "/") {
+  return until(() => page.evaluate(async (path) => Boolean(await caches.match(path)), path), "the page is cached");
+}
+
 /** Returns the keys of the entities in the copies of all users. @param {Page} page @returns {Promise<string[]>} */
 export function copiedKeys(page) {
   return page.evaluate(async () => {
@@ -100,7 +113,7 @@ export function copiedKeys(page) {
 /** Returns what axe finds wrong with a page for people with disabilities. @param {Page} page */
 export async function barriers(page) {
   // The policy of the page allows no script but its own, so this one comes through the debugger.
-  await page.evaluate(axe);
+  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(axe);
   const { violations } = await page.evaluate(() =>
     /** @type {any} */ (globalThis).axe.run(document, { resultTypes: ["violations"] }),
   );

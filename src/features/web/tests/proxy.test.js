@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../clients/javascript/src/client.js";
 import { Cluster, program, until, unusedAddress } from "../../../../clients/javascript/tests/cluster.js";
-import { openNodesOnPurpose, startBrowser, visit } from "./browser.js";
+import { openNodesOnPurpose, startBrowser, untilCached, visit } from "./browser.js";
 
 openNodesOnPurpose();
 
@@ -47,13 +47,13 @@ after(async () => {
 
 test("the page edits a contact, names its CardDAV address, and opens without a network", async () => {
   await direct.contacts.put("eva", { name: "Eva Haas" });
-  const { page, context, errors } = await visit(browser, `${url}#/contacts/id/eva`);
+  const { page, context, errors } = await visit(browser, `${url}#/contacts/id/eva`, { serviceWorkers: "allow" });
   await page.getByRole("link", { name: "Edit" }).click();
   await page.getByLabel("Job title").fill("Buyer");
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByRole("link", { name: "Edit" }).waitFor();
   await until(async () => (await direct.contacts.get("eva")).title === "Buyer", "the node has the edit");
-  await until(() => page.evaluate(async () => Boolean(await caches.match("/gv/"))), "the page is cached");
+  await untilCached(page, "/gv/");
   const databases = await page.evaluate(async () => (await indexedDB.databases()).map(({ name }) => name));
   assert.deepEqual(databases, ["grapevine/gv", "grapevine/gv accounts"]);
   await context.setOffline(true);

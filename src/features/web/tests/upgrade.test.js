@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { Grapevine } from "../../../../clients/javascript/src/client.js";
 import { Cluster, program, until } from "../../../../clients/javascript/tests/cluster.js";
 import { signJwt, trustLogin } from "../../../../clients/javascript/tests/login.js";
-import { copiedKeys, openNodesOnPurpose, startBrowser, visit } from "./browser.js";
+import { copiedKeys, openNodesOnPurpose, startBrowser, untilCached, visit } from "./browser.js";
 
 openNodesOnPurpose();
 
@@ -98,7 +98,7 @@ async function shareFolder(browser, hub) {
  */
 async function openApplication(browser, node, token, name) {
   const url = `${node.url}/client.js`;
-  const { page, context } = await visit(browser, url, { token, serviceWorkers: "block" });
+  const { page, context } = await visit(browser, url, { token });
   await context.route("**/library.js", (route) => route.fulfill({ body: YJS, contentType: "text/javascript" }));
   await context.route(/\/client\/yjs/, async (route) => {
     const body = (await (await route.fetch()).text()).replace('from "yjs"', 'from "/library.js"');
@@ -143,8 +143,8 @@ async function editOnBothSides({ name, context, evaluate }, office, id) {
 
 /** Edits the contact `ada` on the web page, without a network. @param {Browser} browser @param {Node} node @param {string} token */
 async function editOnWebPage(browser, node, token) {
-  const { page, context } = await visit(browser, `${node.url}/#/contacts/id/ada`, { token });
-  await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
+  const { page, context } = await visit(browser, `${node.url}/#/contacts/id/ada`, { token, serviceWorkers: "allow" });
+  await untilCached(page);
   await until(async () => (await copiedKeys(page)).includes("ada"), "the contact is copied");
   await context.setOffline(true);
   await page.getByRole("link", { name: "Edit" }).click();

@@ -5,7 +5,7 @@ import { createRequire } from "node:module";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, startBrowser, visit } from "../browser.js";
+import { barriers, startBrowser, untilCached, visit } from "../browser.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
@@ -84,37 +84,41 @@ async function add(names, fields) {
 /** @param {Page} page @param {string} name */
 const button = (page, name) => page.getByRole("button", { name, exact: true });
 
-pageTest("the list has a count and groups, and finds by town, title and department", {}, async ({ page, context }) => {
-  await page.getByText("2 contacts", { exact: true }).waitFor();
-  await add(["Al"], { groups: ["Buyers"] });
-  await page.getByRole("link", { name: "All contacts 3" }).waitFor();
-  await page.getByRole("link", { name: "Buyers 2" }).click();
-  await untilListed(page, ["Al", "Ida Holm"]);
-  await page.getByRole("option", { name: "Ida Holm" }).click();
-  await page.getByRole("heading", { name: "Ida Holm" }).waitFor();
-  await page.locator(".group-head").getByText("Buyers").waitFor();
-  await page.getByText("2 contacts", { exact: true }).waitFor();
-  await page.getByRole("link", { name: "Show all" }).click();
-  await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
-  for (const isOffline of [false, true]) {
-    await context.setOffline(isOffline);
-    for (const words of ["tromso", "buyer holm", "sales"]) {
-      await page.getByRole("searchbox").fill(words);
-      await untilListed(page, ["Ida Holm"]);
-      await page.getByRole("searchbox").fill("");
-      await untilListed(page, ["Al", "Bo Lind", "Ida Holm"]);
+pageTest(
+  "the list has a count and groups, and finds by town, title and department",
+  { serviceWorkers: "allow" },
+  async ({ page, context }) => {
+    await page.getByText("2 contacts", { exact: true }).waitFor();
+    await add(["Al"], { groups: ["Buyers"] });
+    await page.getByRole("link", { name: "All contacts 3" }).waitFor();
+    await page.getByRole("link", { name: "Buyers 2" }).click();
+    await untilListed(page, ["Al", "Ida Holm"]);
+    await page.getByRole("option", { name: "Ida Holm" }).click();
+    await page.getByRole("heading", { name: "Ida Holm" }).waitFor();
+    await page.locator(".group-head").getByText("Buyers").waitFor();
+    await page.getByText("2 contacts", { exact: true }).waitFor();
+    await page.getByRole("link", { name: "Show all" }).click();
+    await untilCached(page);
+    for (const isOffline of [false, true]) {
+      await context.setOffline(isOffline);
+      for (const words of ["tromso", "buyer holm", "sales"]) {
+        await page.getByRole("searchbox").fill(words);
+        await untilListed(page, ["Ida Holm"]);
+        await page.getByRole("searchbox").fill("");
+        await untilListed(page, ["Al", "Bo Lind", "Ida Holm"]);
+      }
     }
-  }
-  await page.reload();
-  await page.getByRole("link", { name: "Buyers 2" }).waitFor();
-  const importAll = (/** @type {string[]} */ names) => {
-    const main = document.querySelector("script")?.src;
-    return Promise.all(names.map((name) => import(new URL(`lazy_views/${name}`, main).href).then(() => {})));
-  };
-  const entries = await readdir(new URL("../../page/lazy_views/", import.meta.url), { recursive: true });
-  const modules = entries.filter((name) => name.endsWith(".js"));
-  await page.evaluate(importAll, modules);
-});
+    await page.reload();
+    await page.getByRole("link", { name: "Buyers 2" }).waitFor();
+    const importAll = (/** @type {string[]} */ names) => {
+      const main = document.querySelector("script")?.src;
+      return Promise.all(names.map((name) => import(new URL(`lazy_views/${name}`, main).href).then(() => {})));
+    };
+    const entries = await readdir(new URL("../../page/lazy_views/", import.meta.url), { recursive: true });
+    const modules = entries.filter((name) => name.endsWith(".js"));
+    await page.evaluate(importAll, [...modules, "../../client/copy/sync/index.js"]);
+  },
+);
 
 pageTest(
   "a contact has icons, dates and its department, and no vCard names",

@@ -13,7 +13,7 @@ test("an admin's views", async (t) => {
   const api = new Grapevine({ nodes: url });
   const first = await api.tokens.createFirst();
   api.token = first.token;
-  const { page, show } = await visit(browser, url, { token: api.token, serviceWorkers: "block" });
+  const { page, show } = await visit(browser, url, { token: api.token });
   const button = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true });
   const field = (/** @type {string} */ name) => page.getByLabel(name, { exact: true });
 

@@ -136,7 +136,7 @@ test("the checklist warns while a browser that may delete the copy has unsent wo
     await rm(cwd, { recursive: true, maxRetries: 3 });
   });
   await start();
-  const { page, context } = await visit(browser, "about:blank", { width: 390, height: 760, serviceWorkers: "block" });
+  const { page, context } = await visit(browser, "about:blank", { width: 390, height: 760 });
   await context.addInitScript("navigator.storage.persist = async () => false");
   await page.goto(`${site}?user=ann`);
   await waitForText(page, "Online");
@@ -181,9 +181,13 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
   const html = await readFile(join(cwd, "dist/index.html"), "utf8");
   for (const name of await readdir(join(cwd, "dist/assets"))) assert.ok(html.includes(name), name);
   const devices = [
-    { ...(await visit(browser, `${site}?user=ann`, { width: 640, height: 1060 })), item: "Oil", note: "Ready to drive" },
     {
-      ...(await visit(browser, `${site}?user=bob`, { width: 360, colorScheme: "dark" })),
+      ...(await visit(browser, `${site}?user=ann`, { width: 640, height: 1060, serviceWorkers: "allow" })),
+      item: "Oil",
+      note: "Ready to drive",
+    },
+    {
+      ...(await visit(browser, `${site}?user=bob`, { width: 360, colorScheme: "dark", serviceWorkers: "allow" })),
       item: "Coolant",
       note: "Needs a new hose",
     },

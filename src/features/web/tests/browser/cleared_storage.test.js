@@ -40,7 +40,7 @@ test("the page of a node saves after the browser has closed its connections and 
   const origin = cluster.nodes[0].url;
   const { contacts } = new Grapevine({ nodes: origin });
   await contacts.put("eva", { name: "Eva Haas" });
-  const { page, context } = await visit(browser, "about:blank", { serviceWorkers: "block" });
+  const { page, context } = await visit(browser, "about:blank");
   await context.addInitScript(`{
     const { transaction } = IDBDatabase.prototype;
     globalThis.connections = new Set();

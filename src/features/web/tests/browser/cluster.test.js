@@ -44,11 +44,7 @@ after(async () => {
  *   other properties.
  */
 async function open(t, { url = cluster.nodes[0].url, width, change, more } = {}) {
-  const { page, context, errors } = await visit(browser, `${url}/healthz`, {
-    token: admin.token,
-    width,
-    serviceWorkers: "block",
-  });
+  const { page, context, errors } = await visit(browser, `${url}/healthz`, { token: admin.token, width });
   t.after(() => context.close());
   if (change || more) {
     const real = await fetch(`${cluster.nodes[0].url}/v1/cluster`, { headers: { Authorization: `Bearer ${admin.token}` } });

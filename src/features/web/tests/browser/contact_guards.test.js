@@ -23,7 +23,7 @@ const namesOf = async (/** @type {string} */ q) => (await api.contacts.list({ q 
 /** @param {import("node:test").TestContext} t @param {string} view */
 async function open(t, view, keepsCopy = true) {
   const token = keepsCopy ? api.token : undefined;
-  const { page, context } = await visit(browser, `${url}/#/contacts/${view}`, { token, serviceWorkers: "block" });
+  const { page, context } = await visit(browser, `${url}/#/contacts/${view}`, { token });
   t.after(() => context.close());
   if (!keepsCopy) {
     await page.getByLabel("Access token").fill(String(api.token));

@@ -27,7 +27,7 @@ after(async () => {
 
 /** @param {import("node:test").TestContext} t @param {string} view */
 async function open(t, view) {
-  const visitor = await visit(browser, `${url}/#/${view}`, { serviceWorkers: "block" });
+  const visitor = await visit(browser, `${url}/#/${view}`);
   t.after(() => visitor.context.close());
   const { page } = visitor;
   const click = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true }).last().click();
@@ -349,7 +349,7 @@ test("a token for one key shows and changes that item", async (t) => {
   for (const [collection, use] of Object.entries(steps)) {
     const key = `my-${collection}`;
     const { token } = await api.tokens.create({ name: "till", role: "write", collection, key });
-    const { page, context } = await visit(browser, url, { serviceWorkers: "block", width: 375 });
+    const { page, context } = await visit(browser, url, { width: 375 });
     t.after(() => context.close());
     await page.getByLabel("Access token").fill(token);
     await page.getByRole("button", { name: "Sign in" }).click();

@@ -94,7 +94,7 @@ test("every button that writes has one effect after a double click on a slow nod
   t.after(() => Promise.all([browser.close(), cluster.close()]));
   const [{ url, peer }] = cluster.nodes;
   const api = new Grapevine({ nodes: url });
-  const { page, context, show } = await visit(browser, url, { serviceWorkers: "block" });
+  const { page, context, show } = await visit(browser, url);
   const person = new ImpatientPerson(page);
   await person.start();
   await extendFormTimeout(page);

@@ -23,7 +23,7 @@ after(async () => {
 
 /** Opens the contact. `slow` is a module whose first request gets no response yet. @param {string} slow */
 async function visitSlowly(slow) {
-  const { page, context } = await visit(browser, "about:blank", { serviceWorkers: "block" });
+  const { page, context } = await visit(browser, "about:blank");
   // A blocked service worker never becomes ready, as on a slow network.
   /** @type {import("playwright-core").Route[]} */
   const routes = [];
@@ -61,7 +61,7 @@ test("a view that the network did not deliver says so, and opens when the networ
 });
 
 test("the page lists and searches on its node before the copy has loaded", async () => {
-  const { page, context } = await visit(browser, "about:blank", { serviceWorkers: "block" });
+  const { page, context } = await visit(browser, "about:blank");
   await page.route("**/client/copy/**", () => {});
   await page.goto(url);
   await page.getByRole("option", { name: "Eva Haas" }).waitFor();

@@ -11,8 +11,7 @@ test("an admin invites two shops, revokes the invitation, and locks out a live s
   const [{ url, peer }] = cluster.nodes;
   const admin = new Grapevine({ nodes: url });
   admin.token = (await admin.tokens.createFirst()).token;
-  const options = /** @type {const} */ ({ token: admin.token, width: 360, serviceWorkers: "block" });
-  const { page, context, errors } = await visit(browser, `${url}/#/cluster`, options);
+  const { page, context, errors } = await visit(browser, `${url}/#/cluster`, { token: admin.token, width: 360 });
   await context.grantPermissions(["clipboard-read"]);
   const click = (/** @type {string} */ name, parent = page.locator("main")) => parent.getByRole("button", { name }).click();
   const dialog = page.getByRole("dialog");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, ReverseProxy, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, copiedKeys, extendFormTimeout, startBrowser, visit } from "../browser.js";
+import { barriers, copiedKeys, extendFormTimeout, startBrowser, untilCached, visit } from "../browser.js";
 
 /** @import { Page } from "../browser.js" */
 
@@ -110,8 +110,8 @@ test("the other forms ask too, and all keep their text if a colleague deletes wh
 
 /** Opens the page, and ends its network. */
 async function goOffline() {
-  const visited = await visit(browser, url);
-  await until(() => visited.page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
+  const visited = await visit(browser, url, { serviceWorkers: "allow" });
+  await untilCached(visited.page);
   await visited.context.setOffline(true);
   return visited;
 }
@@ -217,34 +217,37 @@ test("an edit of an object in a map leaves a colleague's part of it alone", asyn
   await context.close();
 });
 
-for (const state of /** @type {const} */ ([502, 401, 200, "silent"])) {
-  test(`behind a proxy that is ${state}, the page shows its copy at once, and says that it is offline`, async (t) => {
-    await grapevine.contacts.put("fay", { name: "Fay Moe", note: "from the copy" });
-    const proxy = await ReverseProxy.to(cluster.nodes[0].http);
-    t.after(() => proxy.close());
-    const { page, context } = await visit(browser, "about:blank");
-    await context.route(`${url}/**`, (route) => route.abort());
-    await page.goto(proxy.url);
-    await page.getByText("Connected to").waitFor();
-    await untilCopied(page, "fay");
-    await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
-    proxy.set(state);
-    // The contact must be there before its request has ended, or has got an error.
-    let hasTimedOut = false;
-    page.on("requestfailed", (request) => (hasTimedOut ||= state === "silent" && request.url().endsWith("/contacts/fay")));
-    await page.getByRole("option").filter({ hasText: "Fay Moe" }).click();
-    await page.getByText("from the copy").waitFor();
-    assert.equal(hasTimedOut, false);
-    if (state !== "silent") await page.reload();
-    await page.getByText("Offline", { exact: true }).waitFor({ timeout: 30_000 });
-    await page.getByRole("option").filter({ hasText: "Fay Moe" }).waitFor();
-    await page.getByRole("link", { name: "Edit" }).click();
-    await field(page, "Nickname").fill(`Fay ${state}`);
-    await click(page, "Save");
-    await page.getByText("1 edit waits").waitFor();
-    proxy.set("open");
-    await until(async () => (await grapevine.contacts.get("fay")).nickname === `Fay ${state}`, "the edit arrives");
-    await page.getByText("Connected to").waitFor();
-    await context.close();
-  });
-}
+test("behind a proxy that fails, the page shows its copy at once, and says that it is offline", async (t) => {
+  await grapevine.contacts.put("fay", { name: "Fay Moe", note: "from the copy" });
+  const proxy = await ReverseProxy.to(cluster.nodes[0].http);
+  t.after(() => proxy.close());
+  const { page, context } = await visit(browser, "about:blank", { serviceWorkers: "allow" });
+  t.after(() => context.close());
+  await context.route(`${url}/**`, (route) => route.abort());
+  await page.goto(proxy.url);
+  await page.getByText("Connected to").waitFor();
+  await untilCached(page);
+  await untilCopied(page, "fay");
+  for (const state of /** @type {const} */ ([502, 401, 200, "silent"]))
+    await t.test(`the proxy is ${state}`, async () => {
+      await page.goto(`${proxy.url}/#/contacts`);
+      await page.getByRole("article").waitFor({ state: "detached" });
+      proxy.set(state);
+      // The contact must be there before its request has ended, or has got an error.
+      let hasTimedOut = false;
+      page.on("requestfailed", (request) => (hasTimedOut ||= state === "silent" && request.url().endsWith("/contacts/fay")));
+      await page.getByRole("option").filter({ hasText: "Fay Moe" }).click();
+      await page.getByText("from the copy").waitFor();
+      assert.equal(hasTimedOut, false);
+      if (state !== "silent") await page.reload();
+      await page.getByText("Offline", { exact: true }).waitFor({ timeout: 30_000 });
+      await page.getByRole("option").filter({ hasText: "Fay Moe" }).waitFor();
+      await page.getByRole("link", { name: "Edit" }).click();
+      await field(page, "Nickname").fill(`Fay ${state}`);
+      await click(page, "Save");
+      await page.getByText("1 edit waits").waitFor();
+      proxy.set("open");
+      await until(async () => (await grapevine.contacts.get("fay")).nickname === `Fay ${state}`, "the edit arrives");
+      await page.getByText("Connected to").waitFor();
+    });
+});

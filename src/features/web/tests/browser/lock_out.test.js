@@ -33,7 +33,6 @@ for (const allowed of ["none", "the office", "all members"]) {
     );
     await page.goto(`${home.url}/#/cluster`);
     await page.getByText(laptop.http).waitFor();
-    await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
 
     await laptop.kill();
     const isGone = (/** @type {{ name: string, alive: boolean }} */ member) => member.name === laptop.name && !member.alive;

@@ -19,7 +19,7 @@ const { maps, kv, schemas } = admin;
 
 /** @param {import("node:test").TestContext} t @param {string} view @param {Parameters<typeof visit>[2]} [options] */
 async function open(t, view, options) {
-  const visitor = await visit(browser, `${url}/#/${view}`, { token: admin.token, serviceWorkers: "block", ...options });
+  const visitor = await visit(browser, `${url}/#/${view}`, { token: admin.token, ...options });
   t.after(() => visitor.context.close());
   await extendFormTimeout(visitor.page);
   visitor.page.setDefaultTimeout(20_000);

@@ -1,7 +1,7 @@
 // The page edits nested values of maps, and settles their conflicts.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { after, test } from "node:test";
+import { after, afterEach, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
 import { barriers, copiedKeys, startBrowser, visit } from "../browser.js";
@@ -10,6 +10,8 @@ const cluster = await Cluster.start(1);
 after(() => cluster.close());
 const browser = await startBrowser();
 after(() => browser.close());
+// An open page would load each change of the later tests.
+afterEach(() => Promise.all(browser.contexts().map((context) => context.close())));
 const { url } = cluster.nodes[0];
 const { maps, kv, schemas } = new Grapevine({ nodes: [url] });
 

@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { openNodesOnPurpose, startBrowser, visit } from "../browser.js";
+import { openNodesOnPurpose, startBrowser, untilCached, visit } from "../browser.js";
 
 openNodesOnPurpose();
 
@@ -23,9 +23,9 @@ test("after one visit, the notes open without their servers, and sync later", as
   });
   await once(site.listen(0, "127.0.0.1").unref(), "listening");
   const { port } = /** @type {import("node:net").AddressInfo} */ (site.address());
-  const { page } = await visit(browser, `http://127.0.0.1:${port}/`);
+  const { page } = await visit(browser, `http://127.0.0.1:${port}/`, { serviceWorkers: "allow" });
   await page.evaluate(async () => void (await navigator.serviceWorker.ready));
-  await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
+  await untilCached(page);
 
   site.close().closeAllConnections();
   await node.kill();

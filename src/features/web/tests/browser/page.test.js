@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, later, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, extendFormTimeout, openNodesOnPurpose, startBrowser, visit } from "../browser.js";
+import { barriers, extendFormTimeout, openNodesOnPurpose, startBrowser, untilCached, visit } from "../browser.js";
 
 openNodesOnPurpose();
 
@@ -57,11 +57,6 @@ async function fill(grapevine) {
   await grapevine.request("POST", "/v1/merge", { json: { now: new Date().toISOString(), edits: earlier }, repeatable: true });
   await grapevine.sets.add("online", "ada", "grace");
   await grapevine.topics.post("news", { author: "ada", body: "hello" });
-}
-
-/** Waits until the browser can open the page without its node. @param {import("playwright-core").Page} page */
-function untilCached(page) {
-  return until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
 }
 
 /**
@@ -253,7 +248,7 @@ test("what one person does on one node shows on another node by itself", async (
 
 test("offline edits on both sides of one contact are merged, and the person sees what became of them", async () => {
   await grapevine.contacts.put("both", { name: "Grace Hopper" });
-  const { page, context, errors } = await visit(browser, urls[0]);
+  const { page, context, errors } = await visit(browser, urls[0], { serviceWorkers: "allow" });
   await page.getByRole("option").filter({ hasText: "Grace Hopper" }).waitFor();
   await untilCached(page);
   await isCopied(page, "contacts", "both");
@@ -294,7 +289,7 @@ test("offline edits on both sides of one contact are merged, and the person sees
 });
 
 test("the next visit completes a copy of the page that was interrupted", async () => {
-  const { page, context, errors } = await visit(browser, urls[0]);
+  const { page, context, errors } = await visit(browser, urls[0], { serviceWorkers: "allow" });
   await untilCached(page);
   // The next copy fails at one file, as on a full disk.
   const [worker] = context.serviceWorkers();
@@ -373,7 +368,7 @@ test("the cluster page shows the route and the traffic of each member", async ()
 });
 
 test("a page goes on when its node is killed under a live topic", async () => {
-  const { page, context, errors } = await visit(browser, `${urls[2]}/#/topics/id/news`);
+  const { page, context, errors } = await visit(browser, `${urls[2]}/#/topics/id/news`, { serviceWorkers: "allow" });
   await page.getByText("Live", { exact: true }).waitFor();
   await until(
     () => page.evaluate(() => JSON.parse(localStorage.getItem("failover") ?? "{}").urls?.length === 3),

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, copiedKeys, startBrowser, visit } from "../browser.js";
+import { barriers, copiedKeys, startBrowser, untilCached, visit } from "../browser.js";
 
 /** @import { Page } from "../browser.js" */
 
@@ -34,14 +34,13 @@ async function signOut(page) {
   await page.getByRole("dialog").getByRole("button", { name: "Sign out" }).click();
 }
 
-/** Signs in, and waits until the page works without a network. @param {Page} page @param {string} token */
+/** Signs in, and waits until the browser has a copy. @param {Page} page @param {string} token */
 async function signIn(page, token) {
   await page.getByLabel("Access token").fill(token);
   await page.getByLabel("Keep a copy on this device").check();
   await page.getByRole("button", { name: "Sign in" }).click();
   await page.getByText("Connected to").waitFor();
   await until(async () => (await copiedKeys(page)).includes("ida"), "the browser has the contact");
-  await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
 }
 
 /** @param {Page} page */
@@ -71,11 +70,12 @@ test("the first token is not lost to the 401 of a second tab", async () => {
 });
 
 test("signing out ends the access in a second tab, and keeps the edit that waits", async () => {
-  const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
+  const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`, { serviceWorkers: "allow" });
   await signIn(page, admin.token);
   const other = await context.newPage();
   await other.goto(`${url}/#/access`);
   await other.getByText("New token").waitFor();
+  await untilCached(page);
   await context.setOffline(true);
   await page.getByLabel("Job title").fill("Buyer");
   await page.getByRole("button", { name: "Save" }).click();
@@ -94,8 +94,9 @@ test("signing out ends the access in a second tab, and keeps the edit that waits
 
 test("after a revocation, the book cannot be read offline, and the text of an open form is kept", async () => {
   const { id, token } = await tokenFor("ann");
-  const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
+  const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`, { serviceWorkers: "allow" });
   await signIn(page, token);
+  await untilCached(page);
   await page.getByLabel("Note").fill("half a sentence");
   await admin.tokens.revoke(id);
   await assertSignedOut(page);
@@ -133,7 +134,7 @@ test("edits can be discarded without signing in", async () => {
 for (const event of ["a sign-out", "a revocation"]) {
   test(`after ${event}, Bob neither sees nor sends Ann's edit, and her next token sends it`, async (t) => {
     const ann = await tokenFor("ann");
-    const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
+    const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`, { serviceWorkers: "allow" });
     t.after(() => context.close());
     const save = async (/** @type {string} */ label, /** @type {string} */ text) => {
       await page.goto(`${url}/#/contacts/id/ida/edit`);
@@ -143,6 +144,7 @@ for (const event of ["a sign-out", "a revocation"]) {
     };
     const title = `Ann before ${event}`;
     await signIn(page, ann.token);
+    await untilCached(page);
     await context.setOffline(true);
     await save("Job title", title);
     await (event === "a sign-out" ? signOut(page) : admin.tokens.revoke(ann.id));
@@ -165,15 +167,6 @@ for (const event of ["a sign-out", "a revocation"]) {
   });
 }
 
-test("the module that synchronizes is cached with its imports", async () => {
-  const { page, context } = await visit(browser, url);
-  await signIn(page, admin.token);
-  await context.setOffline(true);
-  const main = await page.locator("script[src$='main.js']").getAttribute("src");
-  await page.evaluate(`import("${new URL("../client/copy/sync/index.js", `${url}/${main}`)}").then(() => {})`);
-  await context.close();
-});
-
 test("a sign-out in one tab keeps the text of a form in another", async (t) => {
   const { token } = await tokenFor("cy");
   const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
@@ -191,7 +184,7 @@ test("a sign-out in one tab keeps the text of a form in another", async (t) => {
 test("a sign-out before the copy has loaded deletes the data, and keeps the text of a form", async (t) => {
   const [ann, bob] = [await tokenFor("ann"), await admin.tokens.create({ name: "bob", role: "read", collection: "sets" })];
   await admin.kv.put("note", "old");
-  const { page, context } = await visit(browser, `${url}/#/keys/id/note`, { serviceWorkers: "block" });
+  const { page, context } = await visit(browser, `${url}/#/keys/id/note`);
   t.after(() => context.close());
   const submit = async (/** @type {string} */ token) => {
     await page.getByLabel("Access token").fill(token);

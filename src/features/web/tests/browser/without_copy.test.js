@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, copiedKeys, startBrowser, startBrowserOnDisk, visit } from "../browser.js";
+import { barriers, copiedKeys, startBrowser, startBrowserOnDisk, untilCached, visit } from "../browser.js";
 
 /** @import { TestContext } from "node:test" */
 /** @import { Page } from "../browser.js" */
@@ -126,7 +126,7 @@ test("no view writes an admin's token, a record or a typed text to the disk", as
     await page.getByRole("article").getByText(typed).waitFor();
     await page.getByRole("searchbox").fill(typed);
     await page.getByRole("option").waitFor();
-    await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
+    await untilCached(page);
     assert.doesNotMatch(await stored(page), /"tokens"/, "the list of accounts has no fingerprint of the token");
   });
   assert.deepEqual(found, []);
