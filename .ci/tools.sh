@@ -41,14 +41,22 @@ has_root() {
 # Makes `cargo test` run the slow tests too. They need optimized nodes, which take a third of the CPU time. Debug
 # assertions stay on.
 use_full_tests() {
-    export CARGO_PROFILE_TEST_OPT_LEVEL=s CARGO_PROFILE_TEST_LTO=off CARGO_PROFILE_TEST_CODEGEN_UNITS=2
-    export CARGO_PROFILE_TEST_INCREMENTAL=false
+    # The profile `test` inherits these. Clippy uses `dev`, and so reuses the C libraries that the tests have built.
+    export CARGO_PROFILE_DEV_OPT_LEVEL=s CARGO_PROFILE_DEV_LTO=off CARGO_PROFILE_DEV_CODEGEN_UNITS=2
+    export CARGO_PROFILE_DEV_INCREMENTAL=false
     export RUSTFLAGS="${RUSTFLAGS:-} --cfg full_tests"
 }
 
 # The same for the tests that need root, if this machine can run them.
 use_root_tests() {
     if has_root; then export RUSTFLAGS="${RUSTFLAGS:-} --cfg root_tests"; fi
+}
+
+# Makes cargo build as .ci/run does.
+use_gate_build() {
+    use_full_tests
+    use_root_tests
+    export RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/rustc
 }
 
 # use_python REQUIREMENTS: installs this file of tests/system in target/venv, and puts its programs on the PATH.
