@@ -10,6 +10,7 @@ mod import;
 mod json;
 mod key;
 mod number;
+mod parser;
 mod reader;
 mod schema_types;
 mod shape;

@@ -18,7 +18,8 @@ use super::{
     format::{Format, likely_delimiter},
     key::KeyAssigner,
     number::DecimalSign,
-    reader::{Parser, RecordReader},
+    parser::Parser,
+    reader::RecordReader,
     schema_types::Schema,
 };
 use crate::{
@@ -163,7 +164,7 @@ impl Import {
             types: self.types.clone(),
             schemas: Schema::list(client).await?,
         };
-        let (result, reader) = spawn_blocking(move || (reader.survey(), reader)).await?;
+        let (result, reader) = spawn_blocking(move || (Parser::survey(&reader), reader)).await?;
         let (parser, survey) =
             result.with_context(|| format!("cannot read {}", reader.file.input.name))?;
         for line in survey.into_lines() {
@@ -197,7 +198,7 @@ fn read_batches(
 ) -> anyhow::Result<()> {
     let mut batch = Batch::default();
     let mut bytes = 0;
-    let result = reader.read(parser, &mut |row| {
+    let result = parser.read(reader, &mut |row| {
         let write = row.record.and_then(|(id, fields)| {
             let mut write = json!({ "collection": "maps", "op": "put", "key": keys.assign(id)? });
             write["fields"] = escape_fields(fields).into();

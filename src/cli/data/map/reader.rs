@@ -1,19 +1,16 @@
-//! Reads the records of a file, one at a time.
+//! A file with the options of its import, and what the parsers of all formats report about it.
 
 use std::collections::BTreeSet;
 
-use anyhow::ensure;
 use grapevine_client::Fields;
 
 use super::{
     cell::CellType,
     date::DayOrder,
     format::Format,
-    json::{self, JsonForm},
     key::{KEY_COLUMN, RowId, field_name},
     number::DecimalSign,
     schema_types::Schema,
-    table::Table,
 };
 use crate::{table_file::TableFile, terminal::counted};
 
@@ -71,13 +68,7 @@ impl Survey {
     }
 }
 
-/// A format, with all that is needed to read it.
-pub(super) enum Parser {
-    Table(Table),
-    Json(JsonForm),
-}
-
-/// A file, and how to read it. Its methods block.
+/// A file, and how to read it.
 pub(super) struct RecordReader {
     pub(super) file: TableFile,
     /// The value of `--format`.
@@ -99,35 +90,6 @@ pub(super) struct RecordReader {
 }
 
 impl RecordReader {
-    /// Reads the whole file once. So a damaged file is refused before a part of it is stored.
-    pub(super) fn survey(&self) -> anyhow::Result<(Parser, Survey)> {
-        let mut survey = Survey::default();
-        let is_table = match self.format {
-            Some(format) => format == Format::Csv,
-            None => !json::is_json(self)?,
-        };
-        if is_table || self.file.sheet.is_some() {
-            return Ok((Parser::Table(Table::survey(self, &mut survey)?), survey));
-        }
-        let has_table_flag = !self.types.is_empty()
-            || self.file.delimiter.is_some()
-            || self.decimal_sign.is_some()
-            || self.day_order.is_some();
-        ensure!(
-            !has_table_flag,
-            "the flags for delimiters, numbers, dates and types are only for tables, and this is JSON"
-        );
-        Ok((Parser::Json(JsonForm::survey(self, &mut survey)?), survey))
-    }
-
-    /// Passes all rows to `consume`.
-    pub(super) fn read(&self, parser: &Parser, consume: Consumer<'_>) -> anyhow::Result<()> {
-        match parser {
-            Parser::Table(table) => table.read(self, consume),
-            Parser::Json(form) => form.read(self, consume),
-        }
-    }
-
     pub(super) fn key_column(&self) -> &str {
         self.key.as_deref().unwrap_or(KEY_COLUMN)
     }
