@@ -73,10 +73,10 @@ mod write_values;
 
 pub(crate) use crate::primitives::Count;
 pub(crate) use corrections::{Correction, Corrections};
-pub use earlier_edits::EarlierEdits;
 pub use entry::Entry;
 pub use erasure::Eraser;
 pub(crate) use further_slots::{further_slot_bytes, further_slots_bytes};
+pub use keys::EarlierEdits;
 pub(crate) use keys::{content, is_map_creation, is_nested, is_single_value};
 pub use lazy::LazyOrMap;
 pub(crate) use lifetimes::Generation;

@@ -9,36 +9,15 @@
 //! does. Stamps are exempt, or a user could cancel the stamp of an own edit and keep its other
 //! effects.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::collections::BTreeSet;
 
 use super::{
-    OrMapView, OrMapWrite, keys::cancelled_edits, part::Cancellation, write::MAX_PENDING_EDITS,
+    OrMapView, OrMapWrite,
+    keys::{EarlierEdits, cancelled_edits},
+    part::Cancellation,
+    write::MAX_PENDING_EDITS,
 };
 use crate::raw::{Dot, Entity, FieldCell, Observation};
-
-/// Some edits of one client. The name of each edit marker is `client` and then a number.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EarlierEdits {
-    /// The beginning of the names. It has no space.
-    pub client: String,
-    /// The numbers, as texts of one length.
-    pub numbers: Range<String>,
-    /// The fields that a node has written with these edits, such as the name of their editor. The
-    /// client must not cancel those without the rest of the map.
-    pub exempt_fields: Vec<String>,
-}
-
-impl EarlierEdits {
-    /// Returns the writes that have applied these edits.
-    pub(super) fn writes(&self, entity: &Entity) -> BTreeSet<Dot> {
-        let client = &self.client;
-        let Range { start, end } = &self.numbers;
-        entity
-            .attributes_in(format!("{client}{start}")..format!("{client}{end}"))
-            .flat_map(|(_, marker)| marker.cells().map(|cell| cell.dot))
-            .collect()
-    }
-}
 
 impl Entity {
     /// Returns the cells of the write `dot` that cancels the superseded values for good; none if

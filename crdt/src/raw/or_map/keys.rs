@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use super::{
-    earlier_edits::EarlierEdits,
     part::{Content, Part},
     path::{self, Path},
 };
@@ -175,6 +174,18 @@ pub(super) fn lifetimes_key() -> FieldKey {
 /// map.
 pub(super) fn cleared_key() -> FieldKey {
     FieldKey::Attribute("cleared".to_owned())
+}
+
+/// Some edits of one client. The name of each edit marker is `client` and then a number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlierEdits {
+    /// The beginning of the names. It has no space.
+    pub client: String,
+    /// The numbers, as texts of one length.
+    pub numbers: Range<String>,
+    /// The fields that a node has written with these edits, such as the name of their editor. The
+    /// client must not cancel those without the rest of the map.
+    pub exempt_fields: Vec<String>,
 }
 
 /// The key of a cancellation also names the `earlier` edits that it cancels, if any. A nested one has

@@ -6,16 +6,19 @@
 //! - A *cancellation* cancels writes that had not arrived when their node merged an offline edit.
 //!   The clean-up replaces it by tombstones and masks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use super::{
     Content, Entry, OrMapView, OrMapWrite, Path,
-    keys::{cancelled_edits, content, is_nested_cancellation, mask_key},
+    keys::{EarlierEdits, cancelled_edits, content, is_nested_cancellation, mask_key},
     part::{TaggedValue, ValueId},
     path,
     view::Mask,
 };
-use crate::raw::{Cell, Entity, FieldKey, Observation, Rank, Value};
+use crate::raw::{Cell, Dot, Entity, FieldKey, Observation, Rank, Value};
 
 impl<'a> OrMapView<'a> {
     /// Returns the members of the value of `entry` that are cancelled. Each is a list of names that
@@ -74,7 +77,7 @@ impl<'a> OrMapView<'a> {
         for (key, cancellation) in self.cancellations.clone() {
             let observation = &cancellation.observation;
             let (own, exempt) = cancelled_edits(key)
-                .map_or_default(|edits| (edits.writes(self.entity), edits.exempt_fields));
+                .map_or_default(|edits| (edit_writes(self.entity, &edits), edits.exempt_fields));
             // The time protects later writes from a version that names dots of the future.
             let is_observed = |entry: &Entry<'_>| {
                 let Cell { dot, rank, .. } = entry.cell;
@@ -191,4 +194,14 @@ impl Entity {
         }))
         .into()
     }
+}
+
+/// Returns the writes that have applied `edits`.
+fn edit_writes(entity: &Entity, edits: &EarlierEdits) -> BTreeSet<Dot> {
+    let client = &edits.client;
+    let Range { start, end } = &edits.numbers;
+    entity
+        .attributes_in(format!("{client}{start}")..format!("{client}{end}"))
+        .flat_map(|(_, marker)| marker.cells().map(|cell| cell.dot))
+        .collect()
 }
