@@ -185,7 +185,8 @@ impl Disk for FileSystem {
         backlog: Backlog,
         last: SpaceLevel,
     ) -> Space {
-        space::measure(directory, used, backlog, last).unwrap_or_else(|error| {
+        let data_file = directory.join(DATA);
+        space::measure(directory, &data_file, used, backlog, last).unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot find out whether the disk has space");
             Space::UNLIMITED
         })

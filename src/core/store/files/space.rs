@@ -20,7 +20,7 @@ use std::{
 
 use grapevine_platform::{allocated_bytes, disk_space};
 
-use super::{data::page_checksums::PAGE_BYTES, disk::DATA};
+use super::data::page_checksums::PAGE_BYTES;
 
 const RESERVE: &str = "reserve";
 
@@ -83,18 +83,20 @@ impl Backlog {
     }
 }
 
-/// Measures the space, and creates or deletes the reserve. `used` bytes of `data.redb` are not
+/// Measures the space, and creates or deletes the reserve. `used` bytes of `data_file` are not
 /// free pages. `last` is the result of the previous measurement.
 pub(super) fn measure(
     directory: &Path,
+    data_file: &Path,
     used: u64,
     backlog: Backlog,
     last: SpaceLevel,
 ) -> io::Result<Space> {
     let (free, total) = disk_space(directory)?;
     let reserve = MAX_RESERVE_BYTES.min(total / 8);
-    let data = directory.join(DATA).metadata();
-    let stored = data.map_or(0, |file| allocated_bytes(&file));
+    let stored = data_file
+        .metadata()
+        .map_or(0, |file| allocated_bytes(&file));
     let path = directory.join(RESERVE);
     let reserved = path.metadata().map_or(0, |file| file.len());
 
