@@ -6,9 +6,10 @@
 //! Invariants: only the settings choose the keys, never a header of the token. No user is an admin.
 
 mod claims;
+mod error;
 mod issuer;
 mod keys;
 
-pub use issuer::InvalidJwt;
+pub use error::InvalidJwt;
 pub use issuer::{Issuer, User};
 pub use keys::KeySet;
