@@ -99,7 +99,7 @@ pub use schemas::{
 };
 pub use write::{
     coalescing::hot_keys::HotKeys,
-    command::{Command, Write, authorize_all},
+    command::{Command, Write, WriteList, authorize_all},
     encoding::{EncodedReply, EncodedWrite, try_map},
     feature_command::{CommandPart, FeatureCommand},
     fences::{authorize, check_lease, check_lease_text, holder_id, read_holder, record_holder},
@@ -107,6 +107,6 @@ pub use write::{
     lifetime::{Lifetime, MAX_TTL_S},
     receipt::{Receipts, WriteReceipt},
     reply::{FeatureReply, Replies, Reply, check_reply_size},
-    run::{CommitContext, CommitResult, Full, MAX_REPLY_BYTES, Outcome, WriteList, run_all},
+    run::{CommitContext, CommitResult, Full, MAX_REPLY_BYTES, Outcome, run_all},
     writer::{CommandWriter, OtherPartitions, RequestContext, bytes_of},
 };

@@ -14,7 +14,7 @@ use grapevine_store::WriteMode;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
 use serde::{Deserialize, Serialize};
 
-use crate::{Auditor, ClientLimits, Clients, LongReads, Rights, ServiceError, WriteTracker};
+use crate::{Auditor, ClientLimits, LongReads, Rights, ServiceError, WriteTracker};
 
 /// The shares that a request uses. A node checks them again after each wait.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -57,26 +57,6 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Returns the caller for a client that was admitted as `principal`.
-    pub(super) fn new(clients: &Clients, principal: Principal, source: RequestSource) -> Self {
-        Self {
-            account: clients.users.account(&principal, &source),
-            connection: None,
-            principal,
-            extended_grant: None,
-            shares: UsedShares::default(),
-            source,
-            guard: clients.guard.clone(),
-            upload_start_ms: None,
-            long_reads: clients.long_reads.clone(),
-            clock: clients.clock.clone(),
-            audit: clients.audit,
-            tracker: None,
-            skips_damaged: false,
-            write_mode: WriteMode::Queued,
-        }
-    }
-
     /// Returns the checks of what the client may do.
     #[must_use]
     #[inline]

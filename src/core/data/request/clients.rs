@@ -8,7 +8,7 @@ use grapevine_model::Grant;
 use grapevine_store::WriteMode;
 use grapevine_util::clock::WallClock;
 
-use crate::{Caller, LongReads, request::audit};
+use crate::{Caller, LongReads, UsedShares, request::audit};
 
 /// Decides who a client is, and has the accounts of the users.
 pub struct Clients {
@@ -53,7 +53,7 @@ impl Clients {
     /// Admits the program that embeds the node. It owns the files, so it needs no access token.
     #[must_use]
     pub fn admit_owner(&self) -> Caller {
-        Caller::new(self, Principal::Owner, RequestSource::local())
+        self.new_caller(Principal::Owner, RequestSource::local())
     }
 
     /// Admits a background task of this node. Its writes are not in the audit log, and do not move
@@ -99,9 +99,29 @@ impl Clients {
         if let Some(address) = address {
             source.client = ClientAddress::new((address, 0).into(), None);
         }
-        let mut caller = Caller::new(self, principal, source);
+        let mut caller = self.new_caller(principal, source);
         caller.audit = AuditLog::Off;
         caller
+    }
+
+    /// Returns the caller for a client that was admitted as `principal`.
+    fn new_caller(&self, principal: Principal, source: RequestSource) -> Caller {
+        Caller {
+            account: self.users.account(&principal, &source),
+            connection: None,
+            principal,
+            extended_grant: None,
+            shares: UsedShares::default(),
+            source,
+            guard: self.guard.clone(),
+            upload_start_ms: None,
+            long_reads: self.long_reads.clone(),
+            clock: self.clock.clone(),
+            audit: self.audit,
+            tracker: None,
+            skips_damaged: false,
+            write_mode: WriteMode::Queued,
+        }
     }
 
     fn caller(
@@ -117,6 +137,6 @@ impl Clients {
         {
             audit::refused(self.audit, &source, None, None);
         }
-        Ok(Caller::new(self, principal?, source))
+        Ok(self.new_caller(principal?, source))
     }
 }

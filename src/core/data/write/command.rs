@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AuditEntry, Caller, CounterCommand, EditSource, FeatureCommand, HintedChange, KvCommand,
     Lifetime, MapCommand, Metadata, OfflineCommand, Preconditions, RecoverCommand, ServiceError,
-    SetCommand, TopicCommand, WriteList, write::fences,
+    SetCommand, TopicCommand, write::fences,
 };
 
 /// A change that a client asks for.
@@ -318,6 +318,9 @@ impl Command {
         }
     }
 }
+
+/// Writes in their order. A write that could not be parsed, or that was refused, has its error.
+pub type WriteList = Vec<Result<Write, ServiceError>>;
 
 /// Replaces each write that the access token does not allow by the refusal.
 pub fn authorize_all(writes: &mut WriteList, caller: &Caller) {

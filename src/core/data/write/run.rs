@@ -27,9 +27,6 @@ pub const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 /// the flush, the pushes and the response. Many clients share that work, so it cannot be measured.
 const COST_PER_BYTE: Duration = Duration::from_nanos(10);
 
-/// Writes in their order. A write that could not be parsed, or that was refused, has its error.
-pub type WriteList = Vec<Result<Write, ServiceError>>;
-
 /// The reply to a write, with the writes that a node must have to show the result.
 pub type Outcome = Result<(Reply, Vec<WriteReceipt>), ServiceError>;
 
