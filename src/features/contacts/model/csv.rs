@@ -28,5 +28,5 @@ mod vocabulary;
 
 pub use columns::{ColumnMap, InvalidMap};
 pub use export::{csv_header, export_row};
-pub use rows::{CsvOptions, RowReader};
-pub use table::InvalidCsv;
+pub use rows::RowReader;
+pub use table::{CsvOptions, InvalidCsv};

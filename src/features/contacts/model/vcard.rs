@@ -8,6 +8,7 @@
 pub(crate) mod address_label;
 mod backslashes;
 pub(crate) mod charset;
+pub(crate) mod content_line;
 pub(crate) mod convert;
 pub mod edit;
 pub(crate) mod export;
@@ -40,9 +41,10 @@ use super::{
     identity::{CardIdentity, CardText},
     vcard::{
         charset::FileCharset,
+        content_line::Line,
         fields::{fallback_name, labels},
         groups::ImportedContactGroups,
-        lines::{Line, RawCard, RawCards, UnreadableFile},
+        lines::{RawCard, RawCards, UnreadableFile},
         parser::CardParser,
         property::Property,
         version::CardVersion,

@@ -27,8 +27,9 @@ use crate::{
     vcard::{
         Card,
         charset::{FileCharset, from_utf16},
+        content_line::Line,
         groups::{ImportedContactGroups, named},
-        lines::{Line, RawCard, RawCards},
+        lines::{RawCard, RawCards},
         property::Property,
         text::escaped,
         valid::{TAG_PROPERTY, UNREADABLE},

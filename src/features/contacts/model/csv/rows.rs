@@ -7,13 +7,13 @@ use grapevine_api::{ImportColumn, ImportFile, ImportFileFormat};
 use grapevine_table::{Buffer, Decoded};
 
 use super::{
-    columns::{Column, ColumnMap, MENU_FIELDS},
+    columns::{Column, MENU_FIELDS},
     days::DayOrder,
     formula::{literal, unguarded},
     record::MAX_CSV_COLUMNS,
     returned,
     row::Row,
-    table::{InvalidCsv, MAX_CSV_ROW_BYTES, Table, TableRow},
+    table::{CsvOptions, InvalidCsv, MAX_CSV_ROW_BYTES, Table, TableRow},
     values::{split_emails, split_phones},
 };
 use crate::{
@@ -26,17 +26,6 @@ use crate::{
 
 /// Maximum number of characters of the example of a column.
 const MAX_EXAMPLE_CHARS: usize = 80;
-
-/// The choices of a user for a CSV file.
-#[derive(Debug, Default)]
-pub struct CsvOptions {
-    /// The charset of a file without a byte order mark.
-    pub charset: Option<&'static Encoding>,
-    /// The character between the cells.
-    pub delimiter: Option<char>,
-    /// The fields of columns whose headers are not known.
-    pub map: ColumnMap,
-}
 
 /// Reads a CSV file of any length, row by row.
 pub struct RowReader<'a> {

@@ -2,21 +2,32 @@
 
 use std::{collections::VecDeque, io};
 
+use encoding_rs::Encoding;
 use grapevine_table::{
     Buffer, Hints, LINE_BREAKS, Layout, Row, UnclearDelimiter, declared_delimiter,
 };
 
 use super::{
-    columns::{Column, Columns},
+    columns::{Column, ColumnMap, Columns},
     header::{FileStart, appended_header, has_person, is_header, is_marked_header, unknown_header},
     record::{MAX_CSV_COLUMNS, Record},
-    rows::CsvOptions,
     values::is_phone_or_email,
 };
 use crate::{fields::element::Kind, vcard::line_reader::BOM};
 
 /// Maximum number of bytes of one row.
 pub(super) const MAX_CSV_ROW_BYTES: usize = 1_024 * 1_024;
+
+/// The choices of a user for a CSV file.
+#[derive(Debug, Default)]
+pub struct CsvOptions {
+    /// The charset of a file without a byte order mark.
+    pub charset: Option<&'static Encoding>,
+    /// The character between the cells.
+    pub delimiter: Option<char>,
+    /// The fields of columns whose headers are not known.
+    pub map: ColumnMap,
+}
 
 /// The reason why a CSV file cannot be read at all. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,8 +6,8 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use grapevine_table::{Decoded, WrongCharset, file_charset};
 
 use super::{
+    content_line::Line,
     head::{Head, head, split_line},
-    lines::Line,
     text::from_quoted_printable,
     unfolder::{BEGIN, LineUnfolder, MAX_CARD_BYTES},
 };

@@ -13,12 +13,8 @@ use std::{
 use grapevine_api::RejectedProperty;
 
 use super::{
-    charset::FileCharset,
-    head::split_line,
-    line_reader::LineReader,
-    lines::{Line, RawCards},
-    property::Property,
-    rejected::RejectedCard,
+    charset::FileCharset, content_line::Line, head::split_line, line_reader::LineReader,
+    lines::RawCards, property::Property, rejected::RejectedCard,
 };
 use crate::{editing::draft::fit_group, identity::uid::id_of_uid};
 

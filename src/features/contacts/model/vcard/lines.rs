@@ -7,6 +7,7 @@ use std::io;
 
 use super::{
     charset::FileCharset,
+    content_line::Line,
     text::begins,
     unfolder::{BEGIN, END, LineUnfolder, MAX_CARD_BYTES, is_agent, strip_begin},
 };
@@ -33,17 +34,6 @@ pub(crate) struct RawCard {
     /// The reason why the whole card is rejected.
     pub(crate) problem: Option<String>,
     bytes: usize,
-}
-
-/// An unfolded content line.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Line {
-    /// The text in UTF-8, with replacement characters for bytes that could not be decoded.
-    pub(crate) text: String,
-    /// The original bytes, if the line was decoded from another charset.
-    pub(crate) bytes: Option<Vec<u8>>,
-    /// The reason why the line is rejected.
-    pub(crate) problem: Option<String>,
 }
 
 /// Reads a file card by card. Only one card is in memory at a time.
@@ -194,17 +184,6 @@ impl RawCard {
             self.problem = Some(format!("the card has more than {MAX_CARD_BYTES} bytes"));
         }
         fits
-    }
-}
-
-impl Line {
-    /// A line that needs no decoding.
-    pub(crate) const fn new(text: String) -> Self {
-        Self {
-            text,
-            bytes: None,
-            problem: None,
-        }
     }
 }
 

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use super::{
     RejectedProperty,
     address_label::{self, LABEL},
+    content_line::Line,
     export_mark::{ExportMark, MARK_PROPERTY},
     fields::{
         UNIT_SEPARATOR, WHOLE_ADDRESS, WHOLE_NAME, basic_day, day_of, fit_parts, label, labels,
         name_parts, organization_parts,
     },
-    lines::Line,
     property::Property,
     text::{begins, structured},
 };
