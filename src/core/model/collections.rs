@@ -8,6 +8,7 @@ pub(crate) mod family_size;
 pub(crate) mod feature_set;
 pub(crate) mod garbage_kind;
 pub(crate) mod hooks;
+pub(crate) mod index_rules;
 pub(crate) mod item;
 pub(crate) mod key_counts;
 pub(crate) mod prefix_index;

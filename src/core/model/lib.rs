@@ -18,7 +18,6 @@ mod partitioning;
 mod positions;
 mod replication;
 
-pub use crate::collections::hooks::IndexRules;
 pub use access::bearer::{Bearer, SECRET_BYTES};
 pub use access::grant::{
     FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, closed_id, closing, is_closed,
@@ -48,6 +47,7 @@ pub use collections::family_size::{FamilySize, Generations, generations};
 pub use collections::feature_set::{FeatureName, FeatureSet};
 pub use collections::garbage_kind::GarbageKind;
 pub use collections::hooks::{Hooks, StoreHooks};
+pub use collections::index_rules::IndexRules;
 pub use collections::item::ItemSummary;
 pub use collections::key_counts::{KEY_COLLECTIONS, KeyCounts};
 pub use collections::prefix_index::PrefixIndex;

@@ -10,7 +10,8 @@ use grapevine_crdt::raw::Entity;
 use grapevine_util::codec::CodecError;
 
 use super::{
-    expiry_index,
+    expiry_index::{self, Queue},
+    index_rules::IndexRules,
     item::{self, ItemSummary},
 };
 use crate::{Collection, EntityId, FieldIndex, data::idempotency};
@@ -54,10 +55,10 @@ pub struct StoreHooks {
 impl StoreHooks {
     /// The first bytes of the index rows of the core. All indexes share one table.
     pub const CORE_INDEX_TAGS: [u8; 9] = [
-        expiry_index::TAG,
-        expiry_index::DELAYED_TAG,
-        expiry_index::TRANSIENT_TAG,
-        expiry_index::DUPLICATES_TAG,
+        Queue::Expiry.tag(),
+        Queue::Delayed.tag(),
+        Queue::Transient.tag(),
+        Queue::Duplicates.tag(),
         idempotency::RequestRow::TAG,
         idempotency::DuplicateRow::TAG,
         idempotency::PrefixRow::TAG,
@@ -170,18 +171,3 @@ const TOPICS: Hooks = Hooks {
     summary: item::message,
     ..Hooks::NONE
 };
-
-/// The rules for the index rows of a collection.
-///
-/// A row has a key and no value. Its first byte names the index. A feature must not use one of
-/// [`StoreHooks::CORE_INDEX_TAGS`](crate::StoreHooks::CORE_INDEX_TAGS).
-#[derive(Debug)]
-pub struct IndexRules {
-    /// Returns the version of these rules. After a change, the index is built again.
-    pub version: fn() -> Vec<u8>,
-    /// Returns the rows of the entity with this key. They depend only on the cells of the entity.
-    pub rows: fn(&str, &Entity) -> BTreeSet<Bytes>,
-    /// Returns the key of the entity that a row belongs to, or `None` for a row of another
-    /// collection.
-    pub key: fn(&[u8]) -> Option<&str>,
-}
