@@ -32,10 +32,28 @@ const MAX_HOST_CHARS: usize = 253;
 /// Maximum number of characters of the host of this node. With its port, peers accept 256.
 const MAX_ADVERTISED_HOST_CHARS: usize = 250;
 
+/// The type of a value in the settings file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ValueKind {
+    Text,
+    /// A text that is the path of a file or a directory, unless it is a URL.
+    Path,
+    Switch,
+    Number,
+    NumberOrText,
+}
+
 /// A parser that returns `None` for what is not allowed, and the description of what is.
 pub(super) struct CheckedParser<T> {
     pub(super) description: String,
+    pub(super) kind: ValueKind,
     pub(super) parse: Parse<T>,
+}
+
+impl<T> CheckedParser<T> {
+    fn with_kind(self, kind: ValueKind) -> Self {
+        Self { kind, ..self }
+    }
 }
 
 type Parse<T> = Box<dyn Fn(&str) -> Option<T>>;
@@ -46,6 +64,7 @@ fn allowed<T>(
 ) -> CheckedParser<T> {
     CheckedParser {
         description: description.into(),
+        kind: ValueKind::Text,
         parse: Box::new(parse),
     }
 }
@@ -66,7 +85,7 @@ pub(super) fn choice<T: Copy>(words: &'static [(&str, T)]) -> CheckedParser<T> {
 
 /// True or false.
 pub(super) fn switch() -> CheckedParser<bool> {
-    allowed("true or false", |text| text.parse().ok())
+    allowed("true or false", |text| text.parse().ok()).with_kind(ValueKind::Switch)
 }
 
 /// A whole number in `range`.
@@ -79,6 +98,7 @@ where
         let number = text.trim().parse().ok()?;
         range.contains(&number).then_some(number)
     })
+    .with_kind(ValueKind::Number)
 }
 
 /// A default write concern. Hints are left out, because a client must ask for them.
@@ -87,6 +107,7 @@ pub(super) fn write_concern() -> CheckedParser<WriteConcern> {
         let concern = text.trim().parse().ok();
         concern.filter(|concern| *concern != WriteConcern::Any)
     })
+    .with_kind(ValueKind::NumberOrText)
 }
 
 /// The name of a node or a cluster.
@@ -116,6 +137,7 @@ pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {
     allowed(format!("the path of a {kind}"), |text| {
         (!text.is_empty() && !is_secret(text)).then(|| text.into())
     })
+    .with_kind(ValueKind::Path)
 }
 
 /// The string with which a node joins.
@@ -230,6 +252,7 @@ pub(super) fn key_source() -> CheckedParser<String> {
         "the path of a file, an https:// URL, or an http:// URL of this machine",
         |text| !text.is_empty() && !is_secret(text),
     )
+    .with_kind(ValueKind::Path)
 }
 
 /// One of several prefixes that can contain claims.

@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction};
 
-use super::Setting;
+use super::{Setting, allowed::ValueKind};
 
 /// The settings that `-h` shows, each with a short line. `--help` shows all settings.
 const SHORT_HELP: [(&str, &str); 9] = [
@@ -45,10 +45,12 @@ impl Setting {
             .long_help(format!("{about}: {allowed}{default} [env: {variable}]"))
             .hide_short_help(short.is_none())
             .help(short.unwrap_or_else(|| about.to_owned()));
-        match self.type_name {
-            "Vec" => arg.action(ArgAction::Append),
-            "bool" => arg.num_args(0..=1).default_missing_value("true"),
-            _ => arg,
+        if self.is_list() {
+            arg.action(ArgAction::Append)
+        } else if self.kind == ValueKind::Switch {
+            arg.num_args(0..=1).default_missing_value("true")
+        } else {
+            arg
         }
     }
 }

@@ -16,10 +16,11 @@ use serde_json::{Map, Value};
 
 use super::{
     ConfigError, LogConfig, NodeConfig, Origin, Setting, SettingValues, SetupDir,
+    allowed::ValueKind,
     error::{REDACTED, SECRET_VARIABLE, redact},
     machine,
     memory::default_cache_mib,
-    setting::text_of,
+    setting::{Arity, text_of},
     setup::MAX_FILE_BYTES,
     v0_5,
 };
@@ -250,8 +251,8 @@ impl Layers {
             setting.check(values, origin, set)?;
         }
         let missing = SETTINGS.iter().find(|setting| {
-            let is_optional = matches!(setting.type_name, "Option" | "Vec");
-            !is_optional && setting.default_value.is_none() && !self.given.contains_key(setting.key)
+            let is_required = setting.arity == Arity::One && setting.default_value.is_none();
+            is_required && !self.given.contains_key(setting.key)
         });
         match missing {
             Some(setting) => Err(ConfigError::Missing {
@@ -301,15 +302,16 @@ impl Layers {
 
 /// Returns the values of a member of the settings file, or a hint which type it must have.
 fn file_values(setting: &Setting, value: &Value) -> Result<Vec<String>, &'static str> {
-    let (has_type, hint) = match setting.type_name {
-        "Vec" => {
-            let texts = Vec::deserialize(value);
-            return texts.map_err(|_| ", given as a list of strings");
+    if setting.is_list() {
+        return Vec::deserialize(value).map_err(|_| ", given as a list of strings");
+    }
+    let (has_type, hint) = match setting.kind {
+        ValueKind::Switch => (value.is_boolean(), ", without quotes"),
+        ValueKind::Number => (value.is_number(), ", given as a whole number"),
+        ValueKind::NumberOrText if value.is_number() => (true, ""),
+        ValueKind::Text | ValueKind::Path | ValueKind::NumberOrText => {
+            (value.is_string(), ", given as a string")
         }
-        "bool" => (value.is_boolean(), ", without quotes"),
-        "u16" | "u32" | "u64" | "usize" => (value.is_number(), ", given as a whole number"),
-        "WriteConcern" if value.is_number() => (true, ""),
-        _ => (value.is_string(), ", given as a string"),
     };
     has_type.then(|| vec![text_of(value)]).ok_or(hint)
 }
@@ -317,16 +319,17 @@ fn file_values(setting: &Setting, value: &Value) -> Result<Vec<String>, &'static
 /// The reverse of [`file_values`]. A path becomes absolute, because a later start may have another
 /// working directory.
 fn to_file_value(setting: &Setting, values: &[String]) -> Value {
+    if setting.is_list() {
+        return values.into();
+    }
     let text = values.concat();
-    let is_path = matches!(setting.value_name, "FILE" | "DIR" | "SOURCE") && !text.contains("://");
-    match setting.type_name {
-        "Vec" => values.into(),
-        "bool" => (text == "true").into(),
-        "u16" | "u32" | "u64" | "usize" => text.trim().parse::<u64>().ok().into(),
-        _ if is_path => path::absolute(&text)
+    match setting.kind {
+        ValueKind::Switch => (text == "true").into(),
+        ValueKind::Number => text.trim().parse::<u64>().ok().into(),
+        ValueKind::Path if !text.contains("://") => path::absolute(&text)
             .map_or(text, |path| path.display().to_string())
             .into(),
-        _ => text.into(),
+        ValueKind::Text | ValueKind::Path | ValueKind::NumberOrText => text.into(),
     }
 }
 

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{
     ConfigError, MAX_LIST_VALUES, Origin,
+    allowed::{CheckedParser, ValueKind},
     error::{REDACTED, redact},
 };
 
@@ -23,7 +24,7 @@ macro_rules! settings {
         $([$heading:literal] $(
             $(#[doc = $doc:literal])*
             $(#[serde $serde:tt])?
-            $key:ident $(as $flag:literal)?: $type:ident $(<$item:ident>)? $(= $default:literal)?,
+            $key:ident $(as $flag:literal)?: $type:ty $(= $default:literal)?,
             $value_name:literal, $parser:expr;
         )*)*
         $([no settings] $(
@@ -33,7 +34,7 @@ macro_rules! settings {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct $config {
-            $($($(#[doc = $doc])* $(#[serde $serde])? pub $key: $type $(<$item>)?,)*)*
+            $($($(#[doc = $doc])* $(#[serde $serde])? pub $key: $type,)*)*
             $($($(#[$other_attribute])* pub $other: $other_type,)*)?
         }
 
@@ -48,15 +49,19 @@ macro_rules! settings {
 
         impl $config {
             pub(super) fn settings() -> Vec<$crate::Setting> {
-                vec![$($($crate::Setting {
-                    key: stringify!($key),
-                    other_flag: None$(.or(Some($flag)))?,
-                    heading: $heading,
-                    doc: concat!($($doc),*),
-                    type_name: stringify!($type),
-                    default_value: None$(.or(Some(concat!($default))))?,
-                    value_name: $value_name,
-                    allowed: $parser.description,
+                vec![$($({
+                    let parser = $parser;
+                    $crate::Setting {
+                        key: stringify!($key),
+                        other_flag: None$(.or(Some($flag)))?,
+                        heading: $heading,
+                        doc: concat!($($doc),*),
+                        arity: $crate::setting::Arity::new::<$type, _>(&parser),
+                        kind: parser.kind,
+                        default_value: None$(.or(Some(concat!($default))))?,
+                        value_name: $value_name,
+                        allowed: parser.description,
+                    }
                 },)*)*]
             }
 
@@ -65,7 +70,7 @@ macro_rules! settings {
             pub(super) fn set(&mut self, key: &str, text: &str) -> Option<()> {
                 match key {
                     $($(stringify!($key) => {
-                        settings!(@set $type, self.$key, ($parser.parse)(text)?)
+                        $crate::setting::Field::set(&mut self.$key, ($parser.parse)(text)?)
                     })*)*
                     _ => return None,
                 }
@@ -77,12 +82,56 @@ macro_rules! settings {
     (@default $parser:expr, $default:literal) => {
         ($parser.parse)(concat!($default)).expect("the default is allowed")
     };
-    (@set Vec, $field:expr, $value:expr) => { $field.push($value) };
-    (@set Option, $field:expr, $value:expr) => { $field = Some($value) };
-    (@set $type:ident, $field:expr, $value:expr) => { $field = $value };
 }
 
 pub(super) use settings;
+
+/// The number of values that a setting has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Arity {
+    One,
+    Optional,
+    List,
+}
+
+impl Arity {
+    /// Returns the arity of a field `F`. The parser gives the type of one value.
+    pub(super) const fn new<F: Field<T>, T>(_parser: &CheckedParser<T>) -> Self {
+        F::ARITY
+    }
+}
+
+/// The type of a field that holds values of the type `T`.
+pub(super) trait Field<T> {
+    const ARITY: Arity;
+
+    /// Replaces the value, or adds one to a list.
+    fn set(&mut self, value: T);
+}
+
+impl<T> Field<T> for T {
+    const ARITY: Arity = Arity::One;
+
+    fn set(&mut self, value: T) {
+        *self = value;
+    }
+}
+
+impl<T> Field<T> for Option<T> {
+    const ARITY: Arity = Arity::Optional;
+
+    fn set(&mut self, value: T) {
+        *self = Some(value);
+    }
+}
+
+impl<T> Field<T> for Vec<T> {
+    const ARITY: Arity = Arity::List;
+
+    fn set(&mut self, value: T) {
+        self.push(value);
+    }
+}
 
 /// One setting.
 #[derive(Clone, Debug)]
@@ -93,8 +142,8 @@ pub struct Setting {
     pub(super) heading: &'static str,
     /// The documentation of the field, as one line.
     pub(super) doc: &'static str,
-    /// The type of the field without its parameter, such as `u64` or `Vec`.
-    pub(super) type_name: &'static str,
+    pub(super) arity: Arity,
+    pub(super) kind: ValueKind,
     pub(super) default_value: Option<&'static str>,
     /// The placeholder in the help, such as `FILE`.
     pub(super) value_name: &'static str,
@@ -154,7 +203,7 @@ impl Setting {
     /// True if the setting is a list.
     #[must_use]
     pub fn is_list(&self) -> bool {
-        self.type_name == "Vec"
+        self.arity == Arity::List
     }
 
     /// Passes each of `texts` to `set`, and returns an error for the first that it refuses.
