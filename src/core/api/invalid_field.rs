@@ -1,4 +1,8 @@
 //! Explains why a JSON text does not fit a type, to people who know JSON but not Rust.
+//!
+//! It rewords the messages of serde, because `serde_json::Error` keeps only their text. An error
+//! type of our own would need its own `Deserializer`, and would still get the expected type only
+//! as text. The test has each form of message, so it fails if a release of serde changes one.
 
 /// The field of a JSON text that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,55 +23,52 @@ impl From<serde_path_to_error::Error<serde_json::Error>> for InvalidField {
         let text = text
             .rsplit_once(" at line ")
             .map_or(&*text, |(text, _)| text);
-        let named = |rest: &str, detail: String| {
-            let name = rest.split('`').next().unwrap_or_default();
-            let field = match path {
-                "" => name.to_owned(),
-                path if path.ends_with(name) => path.to_owned(),
-                path => format!("{path}.{name}"),
-            };
-            Self { field, detail }
-        };
-        if let Some(rest) = text.strip_prefix("missing field `") {
-            return named(rest, "is missing".to_owned());
+        match wrong_member(text) {
+            Some((name, detail)) if path.is_empty() => Self::new(name, detail),
+            // The path of an unknown field already has its name.
+            Some((name, detail)) if path.ends_with(name) => Self::new(path, detail),
+            Some((name, detail)) => Self::new(format!("{path}.{name}"), detail),
+            None if path.is_empty() => Self::new("body", wrong_value(text)),
+            None => Self::new(path, wrong_value(text)),
         }
-        if let Some(rest) = text.strip_prefix("duplicate field `") {
-            return named(rest, "occurs twice in one object".to_owned());
-        }
-        if let Some(rest) = text.strip_prefix("unknown field `") {
-            let known = rest
-                .split_once("expected ")
-                .map_or("none", |(_, known)| known);
-            let known = known.trim_start_matches("one of ");
-            return named(
-                rest,
-                format!("is not a known field; the fields are: {known}"),
-            );
-        }
-        let (wrong, expected) = text.split_once(", expected ").unwrap_or((text, ""));
-        // Serde also accepts a list for a struct. If the list is too short, the error is
-        // `invalid length`.
-        let found = if wrong.starts_with("invalid length") {
-            "a list"
-        } else {
-            wrong.split_once(": ").map_or(wrong, |(_, found)| found)
-        };
-        let detail = match expected {
-            "" if wrong.starts_with("must ") => wrong.to_owned(),
-            "" => format!("is not valid: {wrong}"),
-            "u64" | "u32" | "u16" | "i64" | "a JSON number" => {
-                format!("must be a whole number, not {found}")
-            }
-            "a sequence" => format!("must be a list, not {found}"),
-            "a map" => format!("must be an object, not {found}"),
-            expected if expected.starts_with("struct ") => {
-                format!("must be an object, not {found}")
-            }
-            expected => format!("must be {expected}, not {found}"),
-        };
-        let field = if path.is_empty() { "body" } else { path };
-        Self::new(field, detail)
     }
+}
+
+/// Returns the name and the problem of a member that is missing, repeated or unknown.
+fn wrong_member(message: &str) -> Option<(&str, String)> {
+    let (problem, rest) = message.split_once(" field `")?;
+    let detail = match problem {
+        "missing" => "is missing".to_owned(),
+        "duplicate" => "occurs twice in one object".to_owned(),
+        "unknown" => {
+            let known = rest.split_once("expected ");
+            let known = known.map_or("none", |(_, known)| known.trim_start_matches("one of "));
+            format!("is not a known field; the fields are: {known}")
+        }
+        _ => return None,
+    };
+    Some((rest.split('`').next()?, detail))
+}
+
+/// Rewords a message such as `invalid type: null, expected u64`.
+fn wrong_value(message: &str) -> String {
+    let (wrong, expected) = message.split_once(", expected ").unwrap_or((message, ""));
+    let expected = match expected {
+        "" if wrong.starts_with("must ") => return wrong.to_owned(),
+        "" => return format!("is not valid: {wrong}"),
+        "u64" | "u32" | "u16" | "i64" | "a JSON number" => "a whole number",
+        "a sequence" => "a list",
+        _ if expected == "a map" || expected.starts_with("struct ") => "an object",
+        _ => expected,
+    };
+    // Serde also accepts a list for a struct. If the list is too short, the error is
+    // `invalid length`.
+    let found = if wrong.starts_with("invalid length") {
+        "a list"
+    } else {
+        wrong.split_once(": ").map_or(wrong, |(_, found)| found)
+    };
+    format!("must be {expected}, not {found}")
 }
 
 impl InvalidField {
@@ -76,6 +77,42 @@ impl InvalidField {
         Self {
             field: field.into(),
             detail: detail.into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Tree {
+        id: u64,
+        items: Option<Vec<Self>>,
+    }
+
+    #[test]
+    fn each_message_of_serde_is_reworded() {
+        for (json, message) in [
+            (r#"{"items": [{}]}"#, "items[0].id is missing"),
+            (r#"{"id": 1, "id": 1}"#, "id occurs twice in one object"),
+            (
+                r#"{"x": 1}"#,
+                "x is not a known field; the fields are: `id` or `items`",
+            ),
+            (r#"{"id": null}"#, "id must be a whole number, not null"),
+            (
+                r#"{"id": -1}"#,
+                "id must be a whole number, not integer `-1`",
+            ),
+            (r#"{"items": 1}"#, "items must be a list, not integer `1`"),
+            ("[]", "body must be an object, not a list"),
+        ] {
+            let mut json = serde_json::Deserializer::from_str(json);
+            let tree = serde_path_to_error::deserialize::<_, Tree>(&mut json);
+            let error = InvalidField::from(tree.expect_err(message));
+            assert_eq!(error.to_string(), message);
         }
     }
 }
