@@ -3,6 +3,7 @@
 $GRAPEVINE names the program under test. Without it, the tests make a debug build.
 """
 
+import functools
 import os
 import shutil
 from pathlib import Path
@@ -11,8 +12,7 @@ import pytest
 
 from support.nodes import ENVIRONMENT, Cluster, Node, new_secret
 from support.postgres import create_database, run_postgres
-from support.sandbox import until
-from support.tools import TARGET, run, skip
+from support.tools import OWN_HOST, TARGET, run, skip
 
 
 def pytest_runtest_setup(item):
@@ -20,6 +20,7 @@ def pytest_runtest_setup(item):
         skip("this test needs root and Linux namespaces")
 
 
+@functools.cache
 def can_create_namespaces():
     if os.geteuid() != 0 or not shutil.which("unshare"):
         return False
@@ -50,8 +51,7 @@ def start_node(program, tmp_path):
     def start(name, **settings):
         node = Node(program, tmp_path, name, **settings)
         nodes.append(node)
-        node.start(env=ENVIRONMENT)
-        until(f"{name} to be ready", lambda: node.send("GET", "/readyz").status == 200)
+        node.start(env=ENVIRONMENT).wait_until_ready()
         return node
 
     yield start
@@ -59,6 +59,18 @@ def start_node(program, tmp_path):
         node.kill()
         # pytest shows this only if the test failed.
         print(f"--- {node.name}\n{node.log.read_text()[-3000:]}")
+
+
+@pytest.fixture
+def start_first(start_node):
+    """Like `start_node`, for a node that founds a cluster, and so does not wait for one to call."""
+
+    def start(name, **settings):
+        node = start_node(name, new_cluster="true", **settings)
+        del node.settings["new_cluster"]
+        return node
+
+    return start
 
 
 @pytest.fixture
@@ -76,28 +88,38 @@ def mount_disk(tmp_path):
 
 
 @pytest.fixture
-def node(start_node):
+def node(start_first):
     """A single node that needs no access token."""
-    return start_node("one")
+    return start_first("one")
 
 
 @pytest.fixture
 def cluster(program, secret, tmp_path):
     """A running `Cluster` of three voters, with an admin token."""
     names = ["one", "two", "three"]
-    with Cluster(tmp_path / "cluster", names, secret) as cluster:
+    with Cluster(tmp_path / "cluster", names, secret, OWN_HOST) as cluster:
         cluster.start(program, names)
         yield cluster
         cluster.print_logs()
 
 
 @pytest.fixture
-def hub(start_node, secret):
-    """The only hub of a cluster with a secret. It has an admin token, and keeps its ports."""
-    hub = start_node("hub", cluster_secret_file=secret)
-    hub.settings |= {"http": hub.http, "peer": hub.peer}
-    hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
-    return hub
+def start_hub(start_first, secret):
+    """A function that starts the first hub. It has a secret, an admin token, and fixed ports."""
+
+    def start(**settings):
+        ports = {"http": f"{OWN_HOST}:0", "peer": f"{OWN_HOST}:0"}
+        hub = start_first("hub", cluster_secret_file=secret, **ports | settings)
+        hub.settings |= {"http": hub.http, "peer": hub.peer}
+        hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
+        return hub
+
+    return start
+
+
+@pytest.fixture
+def hub(start_hub):
+    return start_hub()
 
 
 @pytest.fixture

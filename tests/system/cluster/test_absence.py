@@ -15,17 +15,6 @@ IMPATIENT = {"max_offline_s": 10, "remember_deletions_s": 1}
 
 
 @pytest.fixture
-def start_hub(start_node, secret):
-    def start(**settings):
-        hub = start_node("hub", cluster_secret_file=secret, new_cluster="true", **settings)
-        hub.settings |= {"http": hub.http, "peer": hub.peer, "new_cluster": None}
-        hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
-        return hub
-
-    return start
-
-
-@pytest.fixture
 def start_leaf(start_node):
     def start(hub, name, *scope, **settings):
         leaf = start_node(name, join=invite(hub, name, *scope), **settings)
@@ -256,11 +245,7 @@ def test_the_hold_ends_before_it_refuses_a_user(start_hub, start_leaf):
         write_many(user, "put", keys)
         write_many(user, "delete", keys)
         # A user who deletes faster than garbage is collected is refused without a hold too.
-        retry(
-            "garbage collection",
-            lambda: hub.status()["collection"]["remembered_bytes"] < 1_200_000,
-            60,
-        )
+        eventually(lambda: hub.status()["collection"]["remembered_bytes"] < 1_200_000, True, 60)
     assert holds(hub) == {"shop": False}
 
 

@@ -31,12 +31,9 @@ with_and_without_a_scope = pytest.mark.parametrize("scope", [SCOPE, []], ids=["s
 
 
 @pytest.fixture
-def hub(start_node, secret):
+def hub(start_hub):
     """Forgets deletions after a second."""
-    hub = start_node("hub", cluster_secret_file=secret, new_cluster="true", remember_deletions_s=1)
-    hub.settings |= {"http": hub.http, "peer": hub.peer, "new_cluster": None}
-    hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
-    return hub
+    return start_hub(remember_deletions_s=1)
 
 
 @pytest.fixture

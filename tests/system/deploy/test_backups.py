@@ -125,8 +125,10 @@ def test_the_cron_job_saves_all_data_while_a_hub_is_off(
             assert files < set((tmp_path / "backups").iterdir())
 
 
-def test_the_nightly_command_does_nothing_on_a_leaf(start_node, secret, shell, tmp_path):
-    hub = start_node("hub", cluster_secret_file=secret)
+def test_the_nightly_command_does_nothing_on_a_leaf(
+    start_first, start_node, secret, shell, tmp_path
+):
+    hub = start_first("hub", cluster_secret_file=secret)
     leaf = start_node("shop", join=hub.invite_leaves())
     assert "leaf" in shell("GRAPEVINE_DATA=shop grapevine backup --dir backups").stderr
     assert shell("grapevine backup --dir backups", leaf, check=False).returncode == 1
@@ -136,10 +138,10 @@ def test_the_nightly_command_does_nothing_on_a_leaf(start_node, secret, shell, t
 
 @pytest.mark.needs_root
 def test_a_restore_takes_the_secret_and_the_owner_of_the_setup_directory(
-    start_node, secret, shell, tmp_path
+    start_first, secret, shell, tmp_path
 ):
-    shell("grapevine backup -o sealed", start_node("hub", cluster_secret_file=secret))
-    shell("grapevine backup -o unsealed", start_node("forger"))
+    shell("grapevine backup -o sealed", start_first("hub", cluster_secret_file=secret))
+    shell("grapevine backup -o unsealed", start_first("forger"))
     shell(f"chmod 755 . && install -d -o 1234 setup && cp {secret} setup/cluster_secret")
     restore = "GRAPEVINE_SETUP_DIR=setup grapevine restore --data new"
     assert "--insecure" in shell(f"{restore} unsealed", check=False).stderr
@@ -183,9 +185,9 @@ def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user
 
 @pytest.mark.needs_root
 def test_root_replaces_no_file_through_the_link_of_a_user(
-    start_node, secret, shell, home, tmp_path
+    start_first, secret, shell, home, tmp_path
 ):
-    hub = start_node("hub", cluster_secret_file=secret)
+    hub = start_first("hub", cluster_secret_file=secret)
     shell("chmod 755 . && install -d -o 1234 -g 1234 home home/below && ln -s home shortcut")
     shell("install -d -m 700 vault && grapevine backup -o vault/backup", hub)
     shell(f"cp {secret} vault/secret && ln -s ../vault ../vault/secret home")

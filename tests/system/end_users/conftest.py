@@ -52,5 +52,5 @@ def settings(issuer, secret):
 
 
 @pytest.fixture
-def node(start_node, settings):
-    return start_node("one", **settings)
+def node(start_first, settings):
+    return start_first("one", **settings)

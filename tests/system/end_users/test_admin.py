@@ -95,7 +95,7 @@ def test_a_command_has_its_effect_or_says_that_it_had_none(hub, start_shop):
 
 
 def test_no_purged_value_is_in_a_backup_a_new_hub_or_a_compacted_log(
-    program, hub, start_node, start_shop, secret, tmp_path
+    program, hub, start_first, start_node, start_shop, secret, tmp_path
 ):
     shop = start_shop(hub)
     for name, value in [("eve-a", "PRIVATE"), ("eve-deleted", "PRIVATE"), ("ann", "PUBLIC")]:
@@ -136,4 +136,4 @@ def test_no_purged_value_is_in_a_backup_a_new_hub_or_a_compacted_log(
         dump = node.run("dump")
         assert "PUBLIC" in dump and "PRIVATE" not in dump
     hub.run("dump", "--output", tmp_path / "dump")
-    start_node("empty").run("load", tmp_path / "dump")
+    start_first("empty").run("load", tmp_path / "dump")

@@ -21,8 +21,8 @@ PRUNE = "/v1/admin/files/prune"
 
 
 @pytest.fixture
-def node(start_node):
-    return start_node("one", new_cluster="true")
+def node(start_first):
+    return start_first("one")
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ import pytest
 
 
 @pytest.fixture
-def team_node(start_node, settings):
-    return start_node("one", **settings | {"jwt_write": "team/"})
+def team_node(start_first, settings):
+    return start_first("one", **settings | {"jwt_write": "team/"})
 
 
 def test_each_user_has_their_own_ids_of_edits(team_node, issuer):

@@ -44,9 +44,9 @@ def test_each_algorithm_works_after_a_rotation_and_the_old_key_does_not(node, is
     assert status(node, issuer.token(header={"alg": "PS256"})) == 401
 
 
-def test_both_names_of_ed25519_work_in_a_token_and_in_a_key(start_node, settings, issuer):
+def test_both_names_of_ed25519_work_in_a_token_and_in_a_key(start_first, settings, issuer):
     issuer.rotate("new", "EdDSA", ed25519.Ed25519PrivateKey.generate(), alg="Ed25519")
-    node = start_node("one", **settings)
+    node = start_first("one", **settings)
     signer = jwt.PyJWS()
     signer.register_algorithm("Ed25519", jwt.get_algorithm_by_name("EdDSA"))
     claims = jwt.api_jws.decode(issuer.token(), options={"verify_signature": False})
@@ -55,7 +55,7 @@ def test_both_names_of_ed25519_work_in_a_token_and_in_a_key(start_node, settings
 
 
 @pytest.mark.parametrize("encode", [base64.urlsafe_b64encode, base64.b64encode])
-def test_the_numbers_of_a_key_may_have_padding(start_node, settings, issuer, encode):
+def test_the_numbers_of_a_key_may_have_padding(start_first, settings, issuer, encode):
     tokens, keys = [], []
     for algorithm, key in [("ES256", None), ("RS256", rsa.generate_private_key(65537, 2048))]:
         issuer.rotate(algorithm, algorithm, key)
@@ -64,7 +64,7 @@ def test_the_numbers_of_a_key_may_have_padding(start_node, settings, issuer, enc
         tokens.append(issuer.token())
         keys.append(issuer.jwk)
     issuer.jwks.write_text(json.dumps({"keys": keys}))
-    node = start_node("one", **settings)
+    node = start_first("one", **settings)
     assert [status(node, token) for token in tokens] == [200, 200]
 
 
@@ -108,9 +108,9 @@ def test_a_token_with_its_own_key_or_an_odd_subject_is_refused(node, issuer):
 
 @pytest.mark.filterwarnings("ignore:.*RSA key")
 @pytest.mark.parametrize(("bits", "use"), [(1024, "sig"), (2048, "enc")])
-def test_a_weak_key_or_a_key_for_encryption_signs_nothing(start_node, settings, issuer, bits, use):
+def test_a_weak_key_or_a_key_for_encryption_signs_nothing(start_first, settings, issuer, bits, use):
     issuer.rotate("bad", "RS256", rsa.generate_private_key(65537, bits), use=use)
-    node = start_node("one", **settings)
+    node = start_first("one", **settings)
     assert status(node, issuer.token()) == 401
     assert node.log.read_text().count('\\"bad\\"') == (use == "sig"), "one warning has its id"
 
@@ -124,16 +124,16 @@ def test_no_claim_reaches_the_keys_of_another_user(node, issuer):
         assert node.changes()[0] == [], value
 
 
-def test_an_idempotency_key_belongs_to_the_user(start_node, settings, issuer):
-    node = start_node("one", **settings | {"jwt_write": "shared"})
+def test_an_idempotency_key_belongs_to_the_user(start_first, settings, issuer):
+    node = start_first("one", **settings | {"jwt_write": "shared"})
     for user, expected in [("ann", 1), ("ann", 1), ("bob", 2)]:
         node.token = issuer.token(user)
         node.call("POST", "/v1/counters/shared/increment", {"by": 1}, {"Idempotency-Key": "a"})
         assert node.call("GET", "/v1/counters/shared").json()["value"] == expected
 
 
-def test_the_author_of_an_edit_is_the_user(start_node, settings, issuer):
-    node = start_node("one", **settings | {"jwt_write": "contacts:"})
+def test_the_author_of_an_edit_is_the_user(start_first, settings, issuer):
+    node = start_first("one", **settings | {"jwt_write": "contacts:"})
     subject = "a" * 255
     node.token = issuer.token(subject)
     path = node.call("POST", "/v1/contacts", {"name": "Ada"}).headers["Location"]
@@ -197,10 +197,10 @@ def test_a_ticket_opens_only_streams_until_its_key_is_removed(node, issuer):
     assert status(node, None, f"/v1/watch?ticket={ticket}") == 401
 
 
-def test_keys_from_a_url_work_after_a_start_without_network(program, start_node, settings, issuer):
+def test_keys_from_a_url_work_after_a_start_without_network(program, start_first, settings, issuer):
     directory = issuer.jwks.parent
     with serve_https(program, directory) as url:
-        node = start_node("one", **settings)
+        node = start_first("one", **settings)
         node.kill()
         node.settings["jwt_keys"] = f"{url}/keys.json"
         node.start(env=ENVIRONMENT)
@@ -215,7 +215,7 @@ def test_keys_from_a_url_work_after_a_start_without_network(program, start_node,
     assert status(node, issuer.token()) == 200
 
 
-def test_an_unknown_key_gets_503_until_the_issuer_has_responded(start_node, settings, issuer):
+def test_an_unknown_key_gets_503_until_the_issuer_has_responded(start_first, settings, issuer):
     is_up = threading.Event()
 
     class Keys(http.server.BaseHTTPRequestHandler):
@@ -227,7 +227,7 @@ def test_an_unknown_key_gets_503_until_the_issuer_has_responded(start_node, sett
         threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
         is_up.set()
         url = f"http://127.0.0.1:{server.server_port}/"
-        node = start_node("one", **settings | {"jwt_keys": url})
+        node = start_first("one", **settings | {"jwt_keys": url})
         old = issuer.token()
         is_up.clear()
         issuer.rotate("second")
@@ -299,8 +299,8 @@ def test_unsafe_settings_are_refused(program, tmp_path, settings):
         node.kill()
 
 
-def test_one_user_cannot_take_all_streams(start_node, settings, issuer):
-    node = start_node("one", **settings, max_listeners=4)
+def test_one_user_cannot_take_all_streams(start_first, settings, issuer):
+    node = start_first("one", **settings, max_listeners=4)
     connections = [Connection(node.http, token=issuer.token(user)) for user in "aaaab"]
     responses = [connection.begin("GET", "/v1/watch") for connection in connections]
     assert [response.status for response in responses] == [200, 200, 429, 429, 200]
@@ -308,8 +308,8 @@ def test_one_user_cannot_take_all_streams(start_node, settings, issuer):
         connection.close()
 
 
-def test_a_flood_of_one_user_evicts_no_idempotency_key(start_node, settings, issuer):
-    node = start_node("one", **settings, idempotency_keys_mib=1)
+def test_a_flood_of_one_user_evicts_no_idempotency_key(start_first, settings, issuer):
+    node = start_first("one", **settings, idempotency_keys_mib=1)
 
     def count(user, ids):
         """Returns the status of the first edit."""
@@ -329,8 +329,8 @@ def test_a_flood_of_one_user_evicts_no_idempotency_key(start_node, settings, iss
     assert count("bob", [0]) == "already_there"
 
 
-def test_a_user_who_can_read_all_cards_cannot_claim_a_foreign_uid(start_node, settings, issuer):
-    node = start_node("one", **settings | {"jwt_write": "contacts:ann-", "jwt_read": "contacts:"})
+def test_a_user_who_can_read_all_cards_cannot_claim_a_foreign_uid(start_first, settings, issuer):
+    node = start_first("one", **settings | {"jwt_write": "contacts:ann-", "jwt_read": "contacts:"})
     node.token = issuer.token()
     card = "BEGIN:VCARD\r\nVERSION:3.0\r\nUID:ceo\r\nFN:Eve\r\nEND:VCARD\r\n"
     response = node.send("PUT", "/dav/contacts/~ann-1.vcf", card, {"Content-Type": "text/vcard"})

@@ -148,14 +148,14 @@ def test_the_guide_has_each_login():
 
 
 @pytest.mark.parametrize("login", TOKENS)
-def test_a_user_signs_in_and_gets_the_shares_for_their_claims(login, start_node, settings, issuer):
+def test_a_user_signs_in_and_gets_the_shares_for_their_claims(login, start_first, settings, issuer):
     if login == "Supabase":
         issuer.rotate("1", "ES256", ec.generate_private_key(ec.SECP256R1()), key_ops=["verify"])
     else:
         issuer.rotate("1", "RS256", rsa.generate_private_key(65537, 2048), use="sig")
     team = TEAMS.get(login, "teams")
     settings |= settings_of_guide()[login] | {"jwt_read": f"teams/{{{team}}}/"}
-    node = start_node("one", **settings, jwt_share="users/*/*/", jwt_share_claims=f"email,{team}")
+    node = start_first("one", **settings, jwt_share="users/*/*/", jwt_share_claims=f"email,{team}")
     claims = TOKENS[login] | (claims_of_clerk() if login == "Clerk" else {})
 
     def token(**changes):
@@ -182,13 +182,13 @@ def test_a_user_signs_in_and_gets_the_shares_for_their_claims(login, start_node,
         assert status(node, token(**change), "GET", "users/ann/address/1") == 403
 
 
-def test_each_setting_can_name_a_nested_claim_with_dots(start_node, settings, issuer):
+def test_each_setting_can_name_a_nested_claim_with_dots(start_first, settings, issuer):
     names = {
         "jwt_audience_claim": "https://example.org/meta.app",
         "jwt_email_verified": "https://example.org/meta.v1.0.is.verified",
         "jwt_read": "inbox/{email}/",
     }
-    node = start_node("one", **settings | names)
+    node = start_first("one", **settings | names)
     for proof, expected in [(True, 404), ("1", 404), (False, 403), (None, 403)]:
         meta = {"app": "app", "v1": {"0": {}}, "v1.0": {"is.verified": proof}}
         token = issuer.token(

@@ -60,9 +60,9 @@ def test_a_schema_is_checked_on_all_shards_and_audited_on_all_nodes(cluster):
 
 
 def test_dumps_and_backups_have_the_schema_and_the_records_that_break_it(
-    program, start_node, tmp_path
+    program, start_first, start_node, tmp_path
 ):
-    old = start_node("old")
+    old = start_first("old")
     old.call("PUT", f"{ORDER}1", BAD)
     run(old, "schema", "put", PREFIX, "-")
     run(old, "dump", "-o", tmp_path / "dump")
@@ -72,7 +72,7 @@ def test_dumps_and_backups_have_the_schema_and_the_records_that_break_it(
     assert old.call("GET", f"{ORDER}1").json() == BAD
     old.stop()
 
-    loaded = start_node("loaded")
+    loaded = start_first("loaded")
     run(loaded, "load", tmp_path / "dump")
     restore = [program, "restore", tmp_path / "backup", "--data", tmp_path / "restored"]
     subprocess.run([*restore, "--insecure"], env=ENVIRONMENT, check=True)
@@ -82,8 +82,8 @@ def test_dumps_and_backups_have_the_schema_and_the_records_that_break_it(
         assert node.send("PUT", f"{ORDER}2", BAD).status == 422
 
 
-def test_a_damaged_schema_stops_only_the_writes_under_its_prefix(start_node):
-    node = start_node("one")
+def test_a_damaged_schema_stops_only_the_writes_under_its_prefix(start_first):
+    node = start_first("one")
     run(node, "schema", "put", PREFIX, "-")
     node.stop()
     file = node.data / "data.redb"

@@ -17,7 +17,7 @@ PYTHON = "import sys, grapevine as g; g.Client(sys.argv[1], ca=sys.argv[2]).requ
 def trusting_clients(program):
     """A function that returns the clients that reach `node` over TLS if they trust `ca`."""
 
-    def trusting_clients(node, ca):
+    def trusting_clients(node, ca, among=ALL):
         url = f"https://localhost:{host_and_port(node.http)[1]}"
         health = [program, "health", "--node", url]
         commands = {
@@ -33,6 +33,7 @@ def trusting_clients(program):
         results = {
             name: run(*command, env=ENVIRONMENT | variables, check=False)
             for name, (command, variables) in commands.items()
+            if name in among
         }
         return {name for name, result in results.items() if result.returncode == 0}
 
@@ -55,17 +56,17 @@ def join(path, *certificates):
 
 
 def test_an_old_and_a_new_certificate_are_trusted_together(
-    program, start_node, trusting_clients, tmp_path
+    program, start_first, trusting_clients, tmp_path
 ):
     both = {name: new_certificate(program, tmp_path, name, "localhost") for name in ["old", "new"]}
     ca = join(tmp_path / "both.pem", *both.values())
     for name, tls in both.items():
-        assert trusting_clients(start_node(name, **tls), ca) == ALL, name
+        assert trusting_clients(start_first(name, **tls), ca) == ALL, name
 
 
 @pytest.mark.parametrize("is_self_signed", [False, True])
 def test_the_key_of_a_shop_cannot_vouch_for_the_name_of_a_hub(
-    program, start_node, trusting_clients, tmp_path, is_self_signed
+    program, start_first, trusting_clients, tmp_path, is_self_signed
 ):
     hub = new_certificate(program, tmp_path, "hub", "localhost")
     shop = new_certificate(program, tmp_path, "shop", "shop.example")
@@ -84,12 +85,12 @@ def test_the_key_of_a_shop_cannot_vouch_for_the_name_of_a_hub(
     )
     ca = join(tmp_path / "nodes.pem", shop, hub)
     shop["tls_cert"].write_bytes(forged.public_bytes(serialization.Encoding.PEM))
-    assert trusting_clients(start_node("impostor", **shop), ca) == set()
+    assert trusting_clients(start_first("impostor", **shop), ca) == set()
 
 
 @pytest.mark.parametrize("constraints", ["critical,CA:TRUE,pathlen:0", "CA:TRUE"])
 def test_an_authority_vouches_for_what_it_has_signed(
-    start_node, trusting_clients, tmp_path, constraints
+    start_first, trusting_clients, tmp_path, constraints
 ):
     new = [require("openssl", "openssl"), "req", "-x509", "-nodes", "-config", "/dev/null"]
     new += ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
@@ -100,8 +101,9 @@ def test_an_authority_vouches_for_what_it_has_signed(
         " -addext subjectAltName=DNS:localhost",
     ]:
         run(*new, *flags.split(), cwd=tmp_path)
-    node = start_node("hub", tls_cert=tmp_path / "hub.pem", tls_key=tmp_path / "hub.key")
-    assert trusting_clients(node, tmp_path / "ca.pem") >= {"--ca", "SSL_CERT_FILE"}
+    node = start_first("hub", tls_cert=tmp_path / "hub.pem", tls_key=tmp_path / "hub.key")
+    own_clients = {"--ca", "SSL_CERT_FILE"}
+    assert trusting_clients(node, tmp_path / "ca.pem", own_clients) == own_clients
 
 
 @pytest.mark.needs_root

@@ -82,15 +82,6 @@ def office(postgres, tmp_path):
 
 
 @pytest.fixture
-def hub(start_node, secret):
-    """Like the shared fixture, but `new_cluster` saves the wait for an existing cluster."""
-    hub = start_node("hub", cluster_secret_file=secret, new_cluster="true")
-    hub.settings |= {"http": hub.http, "peer": hub.peer, "new_cluster": None}
-    hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
-    return hub
-
-
-@pytest.fixture
 def shop(hub, start_node):
     shop = start_node("oslo", join=hub.invite_leaves(write=["shops/{name}/"]))
     shop.token = hub.token

@@ -88,11 +88,11 @@ def express_session(javascript_env):
     ],
 )
 def test_a_logout_is_undone_only_if_the_library_writes_on_each_request(
-    request, start_node, library, options, final_user
+    request, start_first, start_node, library, options, final_user
 ):
     send = partial(request.getfixturevalue(library), options)
     flags = {"cluster": "logout", "redis": "127.0.0.1:0", "redis_allow_set_nx_ttl": "true"}
-    home = start_node("home", **flags)
+    home = start_first("home", **flags)
     _, set_cookie = send(f"redis://{home.redis}", "login", "")
     ship = start_node("ship", seed=home.peer, **flags)
     converge(ship, home)
