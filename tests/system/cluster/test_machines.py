@@ -44,8 +44,9 @@ print(count)
 """
 SNIFF = """
 import socket, sys
-ALL_PROTOCOLS = 3
+ALL_PROTOCOLS, SO_RCVBUFFORCE = 3, 33
 line = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL_PROTOCOLS))
+line.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 1 << 26)
 with open(sys.argv[1], "wb", buffering=0) as file:
     print(flush=True)
     while True:
@@ -209,8 +210,9 @@ def test_nothing_of_the_guide_crosses_the_line_in_clear(machine):
         plain = "curl -s -w ' %{http_code}' http://10.8.0.1:7801"
         assert re.search("allow_plaintext.* 503$", desk.run(f"{plain}/v1/kv/greeting"))
         assert desk.run(f"{plain}/readyz").endswith(" 200")
+        # The sniffer can be behind, and this is the last request.
+        until("the request in the capture", lambda: b"GET /readyz" in capture.read_bytes())
     line = capture.read_bytes()
-    assert b"GET /readyz" in line
     assert b"hello from afar" not in line
     assert desk.read("admin.token").strip().split(".")[-1].encode() not in line
 
