@@ -4,6 +4,7 @@ pub(crate) mod api_request;
 pub mod body;
 pub mod conditions;
 pub mod cursor;
+pub(crate) mod encrypted;
 pub(super) mod header_lookup;
 pub mod idempotency;
 pub(super) mod json;

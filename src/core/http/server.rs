@@ -54,6 +54,7 @@ use tower::ServiceExt as _;
 use crate::{
     middleware::Admission,
     problem::{Problem, ProblemKind},
+    request::encrypted::Encrypted,
     router::assemble,
     routes::FeatureRoutes,
     server::{
@@ -75,11 +76,6 @@ const LINGER: Duration = Duration::from_secs(2);
 /// The paths that need neither TLS nor a token. The health checks of containers know no
 /// certificate, and the WebSocket of a leaf has its own encryption.
 const PLAIN_PATHS: [&str; 3] = ["/healthz", "/readyz", "/v1/peer"];
-
-/// An extension of a request whose connection has TLS. A program that mounts the API in a server
-/// with TLS adds it, with `router.layer(Extension(Encrypted))`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Encrypted;
 
 /// Serves the API, with the routes of `features`, until `shutdown` is cancelled. While the node
 /// drains, `/readyz` says that it is shutting down, and each connection is closed after its next

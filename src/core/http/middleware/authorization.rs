@@ -30,8 +30,8 @@ use grapevine_service::{
 use crate::{
     policy::{Credentials, Policy},
     problem::{INVALID_TOKEN, Problem, ProblemKind},
-    request::header_lookup,
-    server::{Encrypted, request_id},
+    request::{encrypted::Encrypted, header_lookup},
+    server::request_id,
     state::HttpState,
 };
 

@@ -14,9 +14,11 @@ use grapevine_telemetry::traces::RequestSpan;
 
 use crate::{
     live::events,
-    request::path_prefix::{extend_prefix, path_prefix, prefix_location},
+    request::{
+        encrypted::Encrypted,
+        path_prefix::{extend_prefix, path_prefix, prefix_location},
+    },
     server::{
-        Encrypted,
         headers::{NO_STORE, add_security_headers, forbids_storing},
         request_id,
     },

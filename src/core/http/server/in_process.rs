@@ -13,11 +13,14 @@ use axum::{
 use tower::ServiceExt as _;
 
 use super::{
-    Encrypted, PLAIN_PATHS,
+    PLAIN_PATHS,
     cors::{is_local, without_port},
     use_https,
 };
-use crate::{middleware::Admission, router::assemble, routes::FeatureRoutes, state::HttpState};
+use crate::{
+    middleware::Admission, request::encrypted::Encrypted, router::assemble, routes::FeatureRoutes,
+    state::HttpState,
+};
 
 /// The whole API, without a listener.
 pub struct InProcessApi {
