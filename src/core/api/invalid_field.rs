@@ -19,14 +19,16 @@ impl From<serde_path_to_error::Error<serde_json::Error>> for InvalidField {
     fn from(error: serde_path_to_error::Error<serde_json::Error>) -> Self {
         let path = error.path().to_string();
         let path = if path == "." { "" } else { &path };
-        let text = error.inner().to_string();
-        let text = text
-            .rsplit_once(" at line ")
-            .map_or(&*text, |(text, _)| text);
+        let error = error.inner();
+        let text = error.to_string();
+        let position = format!(" at line {} column {}", error.line(), error.column());
+        let text = text.strip_suffix(&position).unwrap_or(&text);
         match wrong_member(text) {
             Some((name, detail)) if path.is_empty() => Self::new(name, detail),
             // The path of an unknown field already has its name.
-            Some((name, detail)) if path.ends_with(name) => Self::new(path, detail),
+            Some((name, detail)) if text.starts_with("unknown") && path.ends_with(name) => {
+                Self::new(path, detail)
+            }
             Some((name, detail)) => Self::new(format!("{path}.{name}"), detail),
             None if path.is_empty() => Self::new("body", wrong_value(text)),
             None => Self::new(path, wrong_value(text)),
@@ -52,7 +54,8 @@ fn wrong_member(message: &str) -> Option<(&str, String)> {
 
 /// Rewords a message such as `invalid type: null, expected u64`.
 fn wrong_value(message: &str) -> String {
-    let (wrong, expected) = message.split_once(", expected ").unwrap_or((message, ""));
+    // The first part can quote a user's text.
+    let (wrong, expected) = message.rsplit_once(", expected ").unwrap_or((message, ""));
     let expected = match expected {
         "" if wrong.starts_with("must ") => return wrong.to_owned(),
         "" => return format!("is not valid: {wrong}"),
@@ -89,6 +92,7 @@ mod tests {
     #[serde(deny_unknown_fields)]
     struct Tree {
         id: u64,
+        grid: Option<Box<Self>>,
         items: Option<Vec<Self>>,
     }
 
@@ -96,10 +100,15 @@ mod tests {
     fn each_message_of_serde_is_reworded() {
         for (json, message) in [
             (r#"{"items": [{}]}"#, "items[0].id is missing"),
+            (r#"{"grid": {}}"#, "grid.id is missing"),
+            (
+                r#"{"id": "a, expected b"}"#,
+                r#"id must be a whole number, not string "a, expected b""#,
+            ),
             (r#"{"id": 1, "id": 1}"#, "id occurs twice in one object"),
             (
                 r#"{"x": 1}"#,
-                "x is not a known field; the fields are: `id` or `items`",
+                "x is not a known field; the fields are: `id`, `grid`, `items`",
             ),
             (r#"{"id": null}"#, "id must be a whole number, not null"),
             (
