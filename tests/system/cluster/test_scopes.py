@@ -14,16 +14,17 @@ import pytest
 
 from support.nodes import ENVIRONMENT, Node, Redis, eventually, retry
 from support.shops import converge, count, invite, keys, member, own_token, restore, tombstones
+from support.tools import OWN_HOST, slow
 
 SCOPE = ["--read", "catalog/", "--write", "shops/{name}/"]
+# These fill several pages, and are more than one step of a reset changes.
+MESSAGES = 5_000
 
 
 @pytest.fixture
-def hub(start_node, secret):
+def hub(start_hub):
     """Forgets deletions after a second, so that a test sees the garbage go."""
-    hub = start_node("hub", cluster_secret_file=secret, new_cluster="true", remember_deletions_s=1)
-    hub.settings |= {"http": hub.http, "peer": hub.peer, "new_cluster": None}
-    hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
+    hub = start_hub(remember_deletions_s=1)
     hub.call("PUT", "/v1/maps/catalog/tea", {"cents": 250})
     hub.call("PUT", "/v1/kv/salaries/ann", "secret")
     return hub
@@ -85,7 +86,8 @@ def store_receipts(shop, count):
 
 @pytest.fixture
 def second_hub(hub, start_node, secret):
-    second = start_node("second", cluster_secret_file=secret, seed=hub.peer, remember_deletions_s=1)
+    settings = {"http": f"{OWN_HOST}:0", "peer": f"{OWN_HOST}:0", "remember_deletions_s": 1}
+    second = start_node("second", cluster_secret_file=secret, seed=hub.peer, **settings)
     second.settings |= {"http": second.http, "peer": second.peer}
     second.token = hub.token
     converge(hub, second)
@@ -261,7 +263,7 @@ def test_a_name_keeps_its_write_prefixes(hub, open_shop, start_node):
 
 
 @pytest.mark.parametrize(
-    ("messages", "size"), [(10_000, 3_600), pytest.param(90_000, 400, marks=pytest.mark.slow)]
+    ("messages", "size"), [(MESSAGES, 400), slow(10_000, 3_600), slow(90_000, 400)]
 )
 def test_a_shop_resets_a_partition_of_any_size(hub, open_shop, messages, size):
     shop = open_shop("oslo", invite(hub, "oslo", *SCOPE, "--read", "topics:news/"))
@@ -286,7 +288,7 @@ def test_a_shop_resets_a_partition_of_any_size(hub, open_shop, messages, size):
 @pytest.mark.needs_root
 def test_a_partition_that_is_stuck_shows_and_holds_up_no_other(hub, open_shop, mount_disk):
     shop = open_shop("oslo", data=mount_disk(24) / "data")
-    post_news(hub, 10_000, 3_600)
+    post_news(hub, MESSAGES, 3_600)
     converge(hub, shop)
     hub.stop()
     store_receipts(shop, 1_000)
@@ -295,7 +297,7 @@ def test_a_partition_that_is_stuck_shows_and_holds_up_no_other(hub, open_shop, m
     shop.start(env=ENVIRONMENT)
     eventually(lambda: member(shop, "hub")["stalled"], True, 90)
     # About four of the receipts are in the partition of the topic.
-    retry("the receipts", lambda: length(hub, "/v1/kv") > 980, 120)
+    eventually(lambda: length(hub, "/v1/kv") > 980, True, 120)
 
     hub.run("cluster", "scope", "oslo", "--read", "catalog/")
     eventually(lambda: length(hub, "/v1/kv"), 1_001, 180)
@@ -351,7 +353,7 @@ def test_a_repeated_count_stays_exact_when_its_hub_is_restored(hub, open_shop, t
     hub.run("backup", "-o", tmp_path / "backup")
     count_on_both(1)
     corrections = "grapevine_counter_corrections_total"
-    retry("a correction", lambda: metric(hub, corrections) + metric(shop, corrections), 90)
+    eventually(lambda: metric(hub, corrections) + metric(shop, corrections) > 0, True, 90)
     converge(hub, shop)
     restore(hub, tmp_path / "backup")
     converge(hub, shop)
@@ -459,7 +461,7 @@ def test_running_shops_get_loyalty_points_while_one_is_cut_off(hub, open_shop):
     for name, shop in shops.items():
         if name == "bern":
             shop.start(env=ENVIRONMENT)
-        eventually(lambda shop=shop: add(shop, "points%2Fann"), 200)
+        eventually(lambda shop=shop: add(shop, "points%2Fann"), 200, 90)
         shop.call("POST", f"/v1/topics/{name}/messages", {"author": name, "body": "open"})
     converge(hub, *shops.values())
     assert [count(node, "points%2Fann") for node in (hub, *shops.values())] == [35] * 4
@@ -476,7 +478,8 @@ def test_a_restored_hub_names_the_write_prefix_that_it_lacks(hub, open_shop, tmp
     shop.call("PUT", "/v1/kv/points/oslo/ann", "10")
     restore(hub, tmp_path / "backup")
     command = re.compile(r"`grapevine (cluster scope.*?)`")
-    advice = retry("the advice", lambda: command.search(hub.run("cluster", "status")), 60)[1]
+    eventually(lambda: "cluster scope" in str(hub.status()), True, 60)
+    advice = command.search(hub.run("cluster", "status"))[1]
     shop.call("PUT", "/v1/kv/points/oslo/bob", "20")
     hub.run(*shlex.split(advice), "--yes")
     eventually(lambda: keys(hub), ["points/oslo/ann", "points/oslo/bob", "salaries/ann"], 90)
@@ -573,8 +576,9 @@ def ship(hub, program, tmp_path):
         print(f"--- ship\n{ship.log.read_text()[-3000:]}")
 
 
-def test_a_ship_resets_a_partition_of_any_size_also_after_a_crash(hub, ship):
-    post_news(hub, 10_000, 3_600)
+@pytest.mark.parametrize("messages", [MESSAGES, slow(10_000)])
+def test_a_ship_resets_a_partition_of_any_size_also_after_a_crash(hub, ship, messages):
+    post_news(hub, messages, 3_600)
     ship.call("PUT", "/v1/kv/shops/ship/unsent", "1")
     hub.run("cluster", "scope", "ship", "--read", "topics:news/")
     log = ship.data / "wal.log"
@@ -584,7 +588,7 @@ def test_a_ship_resets_a_partition_of_any_size_also_after_a_crash(hub, ship):
         retry("the first pages", lambda: log.stat().st_size > size + 4_000_000, 60)
         ship.kill()
     carry(hub, ship.start(env=ENVIRONMENT))
-    assert length(ship, "/v1/topics/news/messages") == 10_000
+    assert length(ship, "/v1/topics/news/messages") == messages
 
     hub.run("cluster", "scope", "ship", "--read", "catalog/")
     carry(hub, ship)

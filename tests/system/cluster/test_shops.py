@@ -12,9 +12,12 @@ import pytest
 
 from support.nodes import ENVIRONMENT, converge, eventually, retry
 from support.shops import restart_with_clock
+from support.tools import slow
 
 MIB = 1024 * 1024
 DISK_MIB = 64
+
+each_disk_size = pytest.mark.parametrize("disk_mib", [32, slow(DISK_MIB)])
 
 
 def sell(shop, key):
@@ -66,11 +69,6 @@ def test_a_shop_takes_no_time_from_a_minority_of_the_hubs(cluster, start_shop):
     assert not has_clock_warning(shop)
 
 
-@pytest.fixture
-def small_disk(mount_disk):
-    return mount_disk(DISK_MIB)
-
-
 def can_sell(shop):
     return shop.send("PUT", f"/v1/kv/sales/{uuid.uuid4()}", "1").status == 204
 
@@ -80,7 +78,11 @@ def wait_until_full(shop, disk):
 
 
 @pytest.mark.needs_root
-def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_shop, small_disk):
+@each_disk_size
+def test_a_full_shop_recovers_through_deletions_while_others_write(
+    hub, start_shop, mount_disk, disk_mib
+):
+    small_disk = mount_disk(disk_mib)
     shop = start_shop(hub, data=small_disk / "data")
     numbers = itertools.count()
 
@@ -96,7 +98,7 @@ def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_sh
 
     # Each round writes about a megabyte, so the shop never gets the last ones.
     batches = []
-    for _ in range(DISK_MIB):
+    for _ in range(disk_mib):
         batches.append([{"collection": "maps", "key": key} for key in write(4, 50_000)])
         file = f"others/~files/{uuid.uuid4()}"
         batches.append([{"collection": "kv", "key": f"{file}/{part:06}"} for part in range(4)])
@@ -117,9 +119,11 @@ def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_sh
 
 
 @pytest.mark.needs_root
-def test_a_shop_that_is_full_of_messages_recovers_too(hub, start_shop, small_disk):
+@each_disk_size
+def test_a_shop_that_is_full_of_messages_recovers_too(hub, start_shop, mount_disk, disk_mib):
+    small_disk = mount_disk(disk_mib)
     shop = start_shop(hub, data=small_disk / "data")
-    topics = [f"/v1/topics/news-{number}" for number in range(DISK_MIB)]
+    topics = [f"/v1/topics/news-{number}" for number in range(disk_mib)]
     for topic in topics * 5:
         hub.call("POST", f"{topic}/messages", {"author": "ann", "body": "a" * 200_000})
     wait_until_full(shop, small_disk)
@@ -136,7 +140,8 @@ def test_a_shop_that_is_full_of_messages_recovers_too(hub, start_shop, small_dis
 
 @pytest.mark.slow
 @pytest.mark.needs_root
-def test_a_shop_that_is_full_of_small_records_recovers_too(hub, start_shop, small_disk):
+def test_a_shop_that_is_full_of_small_records_recovers_too(hub, start_shop, mount_disk):
+    small_disk = mount_disk(DISK_MIB)
     shop = start_shop(hub, data=small_disk / "data")
     line = {"sku": "4000123456789", "name": "oat milk", "cents": 123, "quantity": 2}
     receipt = {"shop": "s7", "till": 1, "cashier": "ann", "lines": [line] * 3, "total": 738}
@@ -175,10 +180,10 @@ def random_receipt():
 
 @pytest.mark.needs_root
 @pytest.mark.parametrize(
-    ("disk_mib", "count"), [(40, 40_000), pytest.param(120, 110_000, marks=pytest.mark.slow)]
+    ("disk_mib", "count"), [(24, 24_000), slow(40, 40_000), slow(120, 110_000)]
 )
 def test_a_full_shop_keeps_the_space_to_start_and_to_delete(
-    start_node, start_shop, secret, mount_disk, disk_mib, count
+    start_first, start_shop, secret, mount_disk, disk_mib, count
 ):
     def send_all(write):
         for first in range(0, count, 1_000):
@@ -189,7 +194,7 @@ def test_a_full_shop_keeps_the_space_to_start_and_to_delete(
         shop.kill()
         shop.start(env=ENVIRONMENT)
 
-    hub = start_node("hub", cluster_secret_file=secret, new_cluster="true", remember_deletions_s=5)
+    hub = start_first("hub", cluster_secret_file=secret, remember_deletions_s=5)
     disk = mount_disk(disk_mib)
     shop = start_shop(hub, data=disk / "data", remember_deletions_s=5)
     # With random keys, a flush changes nearly every page of the file.
@@ -209,23 +214,25 @@ def test_a_full_shop_keeps_the_space_to_start_and_to_delete(
 
 
 @pytest.mark.needs_root
-def test_a_backup_that_hangs_does_not_fill_a_small_disk(start_node, mount_disk):
-    def overwrite():
-        keys = [f"receipts/{random.randrange(20_000)}" for _ in range(200)]
-        write = {"collection": "maps", "op": "put"}
-        writes = [write | {"key": key, "fields": random_receipt()} for key in keys]
+def test_a_backup_that_hangs_does_not_fill_a_small_disk(start_first, mount_disk):
+    def write(numbers):
+        put = {"collection": "maps", "op": "put"}
+        writes = [put | {"key": f"receipts/{n}", "fields": random_receipt()} for n in numbers]
         return node.send("POST", "/v1/batch", {"writes": writes}).body
 
     disk = mount_disk(DISK_MIB)
-    node = start_node("one", data=disk / "data")
-    for _ in range(150):
-        overwrite()
+    # After this timeout, the node would end the backup, and a busy machine needs long to fill.
+    node = start_first("one", data=disk / "data", request_timeout_ms=600_000)
+    # The backup hangs only if it is larger than the buffers of the connection.
+    numbers = random.sample(range(20_000), 16_000)
+    for first in range(0, len(numbers), 500):
+        write(numbers[first:][:500])
     # Its snapshot keeps the old pages in use, so each flush needs new ones.
     connection = node.connect()
     connection.connect()
     connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
     assert connection.begin("GET", "/v1/backup").status == 200
-    retry("a refusal", lambda: b"a long read" in overwrite(), 60)
+    assert any(b"a long read" in write(random.sample(range(20_000), 200)) for _ in range(500))
     assert (disk / "data/reserve").exists()
     connection.close()
     eventually(lambda: can_sell(node), True)
