@@ -221,8 +221,7 @@ def test_a_backup_that_hangs_does_not_fill_a_small_disk(start_first, mount_disk)
         return node.send("POST", "/v1/batch", {"writes": writes}).body
 
     disk = mount_disk(DISK_MIB)
-    # After this timeout, the node would end the backup, and a busy machine needs long to fill.
-    node = start_first("one", data=disk / "data", request_timeout_ms=600_000)
+    node = start_first("one", data=disk / "data")
     # The backup hangs only if it is larger than the buffers of the connection.
     numbers = random.sample(range(20_000), 16_000)
     for first in range(0, len(numbers), 500):
