@@ -18,7 +18,7 @@ use crate::support::{
     nodes::pull,
     process::{NodeProcess, Start, copy_directory},
     program::text_of,
-    wait::eventually,
+    wait::{eventually, until},
 };
 
 /// For each counter: how often it was counted before the rollback, and how often after it.
@@ -92,11 +92,18 @@ async fn hub_and_leaf_name_the_counters_whose_dots_were_used_twice() {
     let _hub = NodeProcess::start(hub);
     all_agree(&nodes).await;
 
-    let expected = ["as-often", "less-often", "more-often"].map(|name| format!("counters/{name}"));
-    for (node, url) in nodes.iter().zip(&urls) {
-        let status = eventually("the names of the counters", async || {
-            let status = node.get("/v1/cluster").await.ok()?;
-            (status["reused_dots"] == json!(expected)).then_some(status)
+    // Only a repair finds the counter with equal counts. If the hub compares first and takes the
+    // leaf's cell, the leaf has no difference left to see.
+    let all = ["as-often", "less-often", "more-often"].map(|name| format!("counters/{name}"));
+    for ((node, url), expected) in nodes.iter().zip(&urls).zip([&all[..], &all[1..]]) {
+        let status = until("the names of the counters", async || {
+            let status = node.get("/v1/cluster").await.unwrap_or_default();
+            let names = &status["reused_dots"];
+            if *names == json!(all) || *names == json!(expected) {
+                Ok(status)
+            } else {
+                Err(names.clone())
+            }
         })
         .await;
         assert_ne!(status["alarms"]["clashes"], 0);
