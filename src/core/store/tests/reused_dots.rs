@@ -17,7 +17,7 @@ async fn receive_second_write(store: &Store, first: Dot, key: &str) -> Result<()
     let cell = FieldCell {
         field: FieldKey::Register("value".to_owned()),
         cell: Cell {
-            rank: Rank::new(1),
+            rank: Rank::new(u64::MAX),
             dot: Dot::new(replica, upto),
             seen: CausalContext::default(),
             value: Value::Bytes(vec![0]),
