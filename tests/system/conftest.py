@@ -105,7 +105,7 @@ def cluster(program, secret, tmp_path):
 
 @pytest.fixture
 def start_hub(start_first, secret):
-    """A function that starts the first hub. It has a secret, an admin token, and fixed ports."""
+    """A function that starts the first hub. It has a secret and a token, and keeps its ports."""
 
     def start(**settings):
         ports = {"http": f"{OWN_HOST}:0", "peer": f"{OWN_HOST}:0"}

@@ -1,4 +1,4 @@
-//! What this node says about itself to peers: its introduction, its phase and its fitness.
+//! The introduction, the phase and the fitness that this node sends to its peers.
 
 use std::sync::{Arc, Mutex};
 

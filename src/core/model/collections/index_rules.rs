@@ -1,4 +1,4 @@
-//! What the store must know to keep the index of one collection.
+//! The rules by which the store keeps the index of one collection.
 
 use std::collections::BTreeSet;
 
