@@ -68,7 +68,7 @@ export async function visit(browser, url, { width = 1300, height = 800, token, .
   page.on("request", (request) => /\/(watch|stream)/.test(request.url()) || pending.add(request));
   page.on("requestfinished", (request) => pending.delete(request));
   page.on("requestfailed", (request) => pending.delete(request));
-  /** Goes to a view, and waits until it has its data. @param {string} view */
+  /** Goes to a view, and waits for its requests. On a busy machine, it may draw their data later. @param {string} view */
   const show = async (view) => {
     await page.goto(`${new URL(url).origin}/#/${view}`);
     await page.locator("main").waitFor();

@@ -80,25 +80,29 @@ function isCopied(page, collection, key) {
   return until(async () => (await page.evaluate(count, [collection, key])) === 1, `the browser has ${key}`);
 }
 
-const VIEWS = [
-  ...["contacts", "contacts/new", "contacts/id/ada", "contacts/id/ada/edit", "contacts/id/ada/history", "contacts/duplicates"],
-  ...[
-    "contacts/conflicts",
-    "maps/conflicts",
-    "contacts/import",
-    "counters/id/visits",
-    "keys/id/config",
-    "maps",
-    "maps/id/profile",
-    "maps/schema",
-    "sets/id/online",
-    "topics/id/news",
-    "cluster",
-    "access",
-    "users",
-    "offline",
-  ],
-];
+/** Each view, and an element that it has only with its data. The view before it has none such. */
+const VIEWS = {
+  contacts: ".row-phone",
+  "contacts/new": ".contact-form",
+  "contacts/id/ada": ".contact .sides",
+  "contacts/id/ada/edit": ".contact-form .chip",
+  "contacts/id/ada/history": ".history .change",
+  "contacts/duplicates": ".duplicates .person",
+  "contacts/conflicts": ".book .sides",
+  "maps/conflicts": ".maps .sides",
+  "contacts/import": ".book .detail button.main",
+  "counters/id/visits": ".big-value",
+  "keys/id/config": ".detail textarea",
+  maps: ".records .mark-conflict",
+  "maps/id/profile": ".record-field",
+  "maps/schema": ".maps form:not(.record) textarea",
+  "sets/id/online": "ul.members li",
+  "topics/id/news": ".message",
+  cluster: "table.members",
+  access: ".empty button.main",
+  users: "form.card",
+  offline: ".page-head select",
+};
 /** Each appearance has another width, at which everything must fit too. */
 const APPEARANCES = /** @type {const} */ ([
   { width: 1300, other: 360, colorScheme: "light", locale: "en" },
@@ -108,8 +112,9 @@ const APPEARANCES = /** @type {const} */ ([
 for (const { other, ...appearance } of APPEARANCES) {
   test(`every view fits and has no barriers: ${Object.values(appearance).join(", ")}`, async () => {
     const { page, context, errors, show } = await visit(browser, urls[0], appearance);
-    for (const view of VIEWS) {
+    for (const [view, content] of Object.entries(VIEWS)) {
       await show(view);
+      await page.locator(`main ${content}`).first().waitFor();
       assert.deepEqual(await barriers(page), [], view);
       for (const width of [other, appearance.width]) {
         await page.setViewportSize({ width, height: 800 });
