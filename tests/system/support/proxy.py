@@ -26,6 +26,7 @@ class Proxy:
 
     def __init__(self, delay_s: float = 0, host: str = "127.0.0.1") -> None:
         self.delay_s = delay_s
+        self.forwarded_bytes = 0
         self.listener = socket.create_server((host, 0))
         # Accepted sockets inherit this. asyncio sets it only on sockets that it has created.
         self.listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -62,6 +63,7 @@ class Proxy:
                 writer.write(chunk)
 
         def send_later(chunk: bytes) -> None:
+            self.forwarded_bytes += len(chunk)
             chunks.append(chunk)
             background_loop().call_later(self.delay_s, send_oldest)
 

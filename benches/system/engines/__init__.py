@@ -1,0 +1,1 @@
+"""Our main job beside the fastest engines that merge fields."""
