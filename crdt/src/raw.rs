@@ -47,7 +47,7 @@ pub use cell::{Cell, Rank, Value};
 pub use entity::Entity;
 pub use fence::{Fence, MAX_LEASE_BYTES};
 pub use field::{
-    EDIT_MARKER_PREFIX, Field, FieldKey, MAX_CONFLICTS, MergeRule, SINGLE_VALUE_PREFIX,
+    EDIT_MARKER_PREFIX, Field, FieldKey, FieldName, MAX_CONFLICTS, MergeRule, SINGLE_VALUE_PREFIX,
 };
 pub use field_cell::FieldCell;
 pub use hidden_values::HiddenValues;
@@ -56,8 +56,8 @@ pub use malformed::Malformed;
 pub use observation::Observation;
 pub use offline_write::{FieldOutcome, OfflineWrite};
 pub use or_map::{
-    Deadline, EarlierEdits, Entry, Eraser, GenerationId, LazyOrMap, LiveField, OrMapView,
-    OrMapWrite, Part, Path, RestoredValue, SharedLifetimes,
+    Deadline, EarlierEdits, Entry, Eraser, Generation, GenerationId, LazyOrMap, LiveField,
+    OrMapView, OrMapWrite, Part, Path, RestoredValue, SharedLifetimes, ValueForm, ValueId,
 };
 pub use pn_counter::{
     Acceptance, CounterError, Direction, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES,

@@ -14,7 +14,7 @@ fn replica(number: u8) -> ReplicaId {
 }
 
 fn field() -> FieldKey {
-    FieldKey::Attribute("title".to_owned())
+    FieldKey::Attribute("title".into())
 }
 
 fn bytes(text: &str) -> Value {

@@ -7,7 +7,7 @@ use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(super) fn run(bytes: &[u8]) {
-    round_trips::<WalEntry>(bytes);
+    commit(bytes);
     round_trips::<Entity>(bytes);
     round_trips::<EntityCells>(bytes);
     round_trips::<CommitRecord>(bytes);
@@ -23,6 +23,19 @@ fn round_trips<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(by
     let written = codec::encode(&value).expect("a decoded value can be encoded");
     let again: T = codec::decode(&written).expect("an encoded value can be decoded");
     assert_eq!(value, again);
+}
+
+/// Like [`round_trips`], for a commit of any release.
+fn commit(bytes: &[u8]) {
+    let Ok(commit) = WalEntry::decode(bytes) else {
+        return;
+    };
+    let mut written = Vec::new();
+    commit
+        .encode_into(&mut written)
+        .expect("a decoded commit can be encoded");
+    let again = WalEntry::decode(&written).expect("an encoded commit can be decoded");
+    assert_eq!(commit, again);
 }
 
 /// Reads any bytes as the row of an entity.

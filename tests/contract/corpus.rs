@@ -16,6 +16,7 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };
+use grapevine_model::cell_codec::Encoder;
 use grapevine_model::{
     Claim, Collection, CommitRecord, CompactVector, EntityCells, EntityId, Frontier, HashedVector,
     Op, PARTITIONS, PartitionSummary, Root, Table,
@@ -66,7 +67,7 @@ const PEER: ReplicaId = ReplicaId::from_bytes([2; 16]);
 const TIME: Timestamp = Timestamp::from_unix_ms(1_700_000_000_000);
 
 fn cells(key: &str, seq: u64) -> EntityCells {
-    let field = FieldKey::Register("value".to_owned());
+    let field = FieldKey::Register("value".into());
     let cell = Cell {
         rank: Rank::at(TIME),
         dot: Dot::new(PEER, Seq::new(seq)),
@@ -273,7 +274,13 @@ async fn write_the_seeds() {
         entity.merge_cell(cell);
     }
     let encoded = |bytes: Result<Vec<u8>, _>| bytes.expect("the value is small");
-    put("rows", "group", encoded(codec::encode(&commit)));
+    let mut record = Vec::new();
+    commit
+        .encode_into(&mut record)
+        .expect("the commit is small");
+    put("rows", "group", record);
+    let plain_commit = (commit.number, commit.clock, &commit.ops);
+    put("rows", "plain-group", encoded(codec::encode(&plain_commit)));
     put("rows", "entity", encoded(codec::encode(&entity)));
     put("rows", "cells", encoded(codec::encode(&entities[0])));
     put("rows", "vector", encoded(codec::encode(&vector)));
@@ -281,6 +288,10 @@ async fn write_the_seeds() {
     row.extend_from_slice(&[0; 16]);
     row.extend(encoded(codec::encode(&entity)));
     put("rows", "row-of-an-entity", row);
+    let mut row = [&[3][..], &[0; 17]].concat();
+    let mut cells = Encoder::new(&mut row);
+    cells.entity(&entity).expect("the entity is small");
+    put("rows", "row-with-shared-stamps", row);
 }
 
 /// A seed that is refused at its first byte would not help a fuzzer.
@@ -312,7 +323,9 @@ async fn the_seeds_are_valid_input() {
     }
     let cards = CardFile::read(&seed("vcard/two"), None, 10).expect("the seed is valid");
     assert_eq!(cards.cards.iter().filter(|card| card.is_ok()).count(), 2);
-    codec::decode::<WalEntry>(&seed("rows/group")).expect("the seed is valid");
+    for name in ["rows/group", "rows/plain-group"] {
+        WalEntry::decode(&seed(name)).expect("the seed is valid");
+    }
     codec::decode::<Entity>(&seed("rows/entity")).expect("the seed is valid");
     let settings = seeds().join("settings/full");
     let layers = Layers::read(Some(&settings), []).expect("the seed is valid");

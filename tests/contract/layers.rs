@@ -52,7 +52,9 @@ fn no_crate_depends_on_what_it_must_not_know() {
     }
     assert_eq!(
         dependencies("grapevine-crdt", "1"),
-        ["serde".to_owned()].into()
+        ["compact_str", "serde", "smallvec"]
+            .map(str::to_owned)
+            .into()
     );
     assert!(dependencies("grapevine-client", "99").len() <= 100);
 }

@@ -60,7 +60,7 @@ fn messages() -> Vec<Message> {
         lease: "l".to_owned(),
     });
     let cells = vec![FieldCell {
-        field: FieldKey::Register("v".to_owned()),
+        field: FieldKey::Register("v".into()),
         cell: Cell {
             rank: Rank::new(13),
             dot,

@@ -85,7 +85,7 @@ impl World {
         let records = self.evictions(number).into_iter().map(|(id, store, by)| {
             let entity = read_entity(&node.rows, &id).expect("rows in memory can be read");
             let entity = entity.expect("the eviction was listed");
-            let field = entity.field(&FieldKey::Register("value".to_owned()));
+            let field = entity.field(&FieldKey::Register("value".into()));
             (
                 (store_id(store), by),
                 field.expect("it has a value").winner().dot,

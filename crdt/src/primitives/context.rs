@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use smallvec::SmallVec;
 
 use super::{Dot, ReplicaId, Seq, pairs};
 
@@ -29,7 +30,7 @@ const MAX_INSERTED_DOTS: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CausalContext(
     /// Sorted by replica. Every cell has a context, and nearly all have at most one dot.
-    Vec<Dot>,
+    SmallVec<Dot, 1>,
 );
 
 impl CausalContext {
@@ -84,19 +85,24 @@ impl CausalContext {
     fn find(&self, replica: ReplicaId) -> Result<usize, usize> {
         self.0.binary_search_by_key(&replica, |dot| dot.replica)
     }
-
-    fn from_unsorted(mut dots: Vec<Dot>) -> Self {
-        dots.retain(|dot| dot.seq > Seq::ZERO);
-        dots.sort_by_key(|dot| (dot.replica, Reverse(dot.seq)));
-        dots.dedup_by_key(|dot| dot.replica);
-        dots.shrink_to_fit();
-        Self(dots)
-    }
 }
 
 impl FromIterator<Dot> for CausalContext {
     fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
-        Self::from_unsorted(dots.into_iter().collect())
+        // Neighbours are mostly of one replica, and then need neither memory nor a sort.
+        let mut highest = SmallVec::<Dot, 1>::new();
+        for dot in dots.into_iter().filter(|dot| dot.seq > Seq::ZERO) {
+            match highest.last_mut() {
+                Some(last) if last.replica == dot.replica => *last = dot.max(*last),
+                Some(_) | None => highest.push(dot),
+            }
+        }
+        if highest.len() > 1 {
+            highest.sort_by_key(|dot| (dot.replica, Reverse(dot.seq)));
+            highest.dedup_by_key(|dot| dot.replica);
+            highest.shrink_to_fit();
+        }
+        Self(highest)
     }
 }
 

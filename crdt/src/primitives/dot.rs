@@ -81,6 +81,18 @@ pub struct Origin([u8; 6]);
 impl Origin {
     /// Stands for the external writers of a counter.
     pub(crate) const EXTERNAL: Self = Self(*b"extern");
+
+    /// Creates an origin from its bytes.
+    #[must_use]
+    pub const fn from_bytes(bytes: [u8; 6]) -> Self {
+        Self(bytes)
+    }
+
+    /// Returns its bytes.
+    #[must_use]
+    pub const fn as_bytes(&self) -> &[u8; 6] {
+        &self.0
+    }
 }
 
 impl From<ReplicaId> for Origin {
@@ -92,7 +104,9 @@ impl From<ReplicaId> for Origin {
 impl fmt::Display for Origin {
     /// Writes 12 hexadecimal digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        let mut bytes = [0; 8];
+        bytes[2..].copy_from_slice(&self.0);
+        write!(f, "{:012x}", u64::from_be_bytes(bytes))
     }
 }
 

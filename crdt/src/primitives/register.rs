@@ -54,6 +54,11 @@ impl<W: RegisterWrite> Register<W> {
         iter::once(&self.winner).chain(&self.conflicts)
     }
 
+    /// Adds a write that all others beat.
+    pub(crate) fn push(&mut self, write: W) {
+        self.conflicts.push(write);
+    }
+
     pub(crate) fn get_mut(&mut self, dot: Dot) -> Option<&mut W> {
         let mut writes = iter::once(&mut self.winner).chain(&mut self.conflicts);
         writes.find(|write| write.dot() == dot)

@@ -13,12 +13,12 @@
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
-use core::ops::Range;
+use core::{iter, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
 use crate::raw::{
-    CausalContext, Cell, Dot, EDIT_MARKER_PREFIX, Fence, Field, FieldCell, FieldKey,
+    CausalContext, Cell, Dot, EDIT_MARKER_PREFIX, Fence, Field, FieldCell, FieldKey, FieldName,
     LARGE_ENTITY_FIELDS, MergeRule, ReplicaId, Value, VersionVector,
     shared_fields::{Iter, SharedFields},
 };
@@ -51,6 +51,13 @@ pub struct Entity {
 }
 
 impl Entity {
+    /// Returns the entity with these fields, to decode the result of [`Self::fields`].
+    #[must_use]
+    pub fn from_fields(fence: Option<Fence>, fields: Vec<(FieldKey, Field)>) -> Self {
+        let fields = SharedFields::from_unsorted(fields);
+        Self { fence, fields }
+    }
+
     /// Merges one cell, which was written under the fence of this entity. For any other cell, use
     /// [`Self::merge_under`]. Returns true if anything changed. A cell that a clearing of the
     /// entity covers is ignored. A new clearing deletes the cells that it covers.
@@ -153,6 +160,24 @@ impl Entity {
             .collect()
     }
 
+    /// Like [`Self::delta`]. It copies no cell unless a clone of the entity exists.
+    #[must_use]
+    pub fn into_delta(mut self, vector: &VersionVector) -> Vec<FieldCell> {
+        if self.fields.is_shared() {
+            return self.delta(vector);
+        }
+        let mut delta = Vec::with_capacity(self.field_count());
+        for (key, field) in self.fields.take() {
+            let Some(field) = field.filter(|cell| !vector.covers(cell.dot)) else {
+                continue;
+            };
+            let keys = iter::repeat_n(key, 1 + field.conflicts().len());
+            let cells = keys.zip(field.into_cells());
+            delta.extend(cells.map(|(field, cell)| FieldCell { field, cell }));
+        }
+        delta
+    }
+
     /// Returns the fence under which the cells of this entity were written.
     #[must_use]
     pub const fn fence(&self) -> Option<&Fence> {
@@ -237,7 +262,7 @@ impl Entity {
     /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not
     /// visited.
     pub fn attributes(&self, prefix: &str) -> impl Iterator<Item = (&str, &Field)> + use<'_> {
-        self.fields_with_prefix(prefix.to_owned())
+        self.fields_with_prefix(prefix)
             .filter_map(|(key, field)| Some((key.attribute()?, field)))
     }
 
@@ -245,7 +270,7 @@ impl Entity {
     pub fn attributes_in(&self, names: Range<String>) -> impl Iterator<Item = (&str, &Field)> {
         let Range { start, end } = names;
         self.fields
-            .iter_from(&FieldKey::Attribute(start))
+            .iter_from(&FieldKey::Attribute(start.into()))
             .map_while(|(key, field)| Some((key.attribute()?, field)))
             .take_while(move |(name, _)| **name < *end)
     }
@@ -262,7 +287,7 @@ impl Entity {
                 .collect();
         };
         let markers = index.edit_markers(dot).filter_map(|name| {
-            let (key, marker) = self.fields.get(&FieldKey::Attribute(name.to_owned()))?;
+            let (key, marker) = self.fields.get(&FieldKey::Attribute(name.into()))?;
             Some((key.attribute()?, marker))
         });
         markers.collect()
@@ -271,13 +296,14 @@ impl Entity {
     /// Like [`Self::attributes`], with their keys.
     pub(crate) fn fields_with_prefix(
         &self,
-        prefix: String,
-    ) -> impl Iterator<Item = (&FieldKey, &Field)> {
+        prefix: &str,
+    ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
+        let prefix = FieldName::from(prefix);
         self.fields
             .iter_from(&FieldKey::Attribute(prefix.clone()))
             .take_while(move |(key, _)| {
                 key.attribute()
-                    .is_some_and(|name| name.starts_with(&prefix))
+                    .is_some_and(|name| name.starts_with(&*prefix))
             })
     }
 
@@ -302,7 +328,13 @@ impl Entity {
         if let Some(index) = self.fields.dot_index() {
             return index.dots();
         }
-        let mut dots: Vec<_> = self.cells().map(|(_, cell)| cell.dot).collect();
+        // Neighbours are mostly of one write.
+        let mut dots = Vec::new();
+        for (_, cell) in self.cells() {
+            if dots.last() != Some(&cell.dot) {
+                dots.push(cell.dot);
+            }
+        }
         dots.sort_unstable();
         dots.dedup();
         dots

@@ -20,6 +20,9 @@ pub const SINGLE_VALUE_PREFIX: &str = "~";
 /// Maximum number of other values that a write leaves beside its own. The latest ones stay.
 pub const MAX_CONFLICTS: usize = 100;
 
+/// The text in a [`FieldKey`]. Up to 24 bytes need no allocation.
+pub type FieldName = compact_str::CompactString;
+
 /// How the cells of a field merge. Each rule is commutative, associative and idempotent.
 ///
 /// ```
@@ -53,9 +56,9 @@ pub enum MergeRule {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FieldKey {
     /// A value that keeps only its latest write (key-values, settings).
-    Register(String),
+    Register(FieldName),
     /// A value that keeps its conflicts (fields of contacts and maps, slots of counters).
-    Attribute(String),
+    Attribute(FieldName),
     /// The removal of the entity by one replica, with the dots that the replica held then.
     Removal(ReplicaId),
     /// The dots whose cells one replica has dropped, for example by garbage collection. Every
@@ -161,6 +164,19 @@ impl Field {
         Self(Register::new(cell))
     }
 
+    /// Appends a conflict without merging it, to decode the cells of [`Self::cells`].
+    ///
+    /// # Errors
+    /// [`Malformed::UnorderedField`] unless all cells so far beat it.
+    pub fn push_conflict(&mut self, cell: Cell) -> Result<(), Malformed> {
+        let last = self.conflicts().last().unwrap_or(self.winner());
+        if !last.beats(&cell) {
+            return Err(Malformed::UnorderedField);
+        }
+        self.0.push(cell);
+        Ok(())
+    }
+
     /// The cell that is shown: the greatest `(rank, dot)`.
     #[must_use]
     pub const fn winner(&self) -> &Cell {
@@ -178,6 +194,10 @@ impl Field {
     #[inline]
     pub fn cells(&self) -> impl Iterator<Item = &Cell> {
         self.0.iter()
+    }
+
+    pub(crate) fn into_cells(self) -> impl Iterator<Item = Cell> {
+        self.0.into_writes()
     }
 
     /// Returns true if the digest of a visible entity covers `cell`, which is in this field.

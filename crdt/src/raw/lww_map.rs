@@ -142,11 +142,11 @@ impl<'a> LwwMapView<'a> {
     }
 
     fn field(self, name: &str) -> Option<&'a Field> {
-        self.entity.field(&FieldKey::Attribute(name.to_owned()))
+        self.entity.field(&FieldKey::Attribute(name.into()))
     }
 
     fn edit(self, name: &str, value: Value, dot: Dot, time: Timestamp) -> FieldCell {
-        let field = FieldKey::Attribute(name.to_owned());
+        let field = FieldKey::Attribute(name.into());
         let seen = self.entity.seen(&field);
         FieldCell::new(field, Rank::at(time), dot, seen, value)
     }
@@ -187,6 +187,6 @@ mod tests {
         there.merge(&here);
         merge(&mut here, old);
         assert_eq!(there, here);
-        assert_eq!(there.field(&FieldKey::Attribute("old".to_owned())), None);
+        assert_eq!(there.field(&FieldKey::Attribute("old".into())), None);
     }
 }

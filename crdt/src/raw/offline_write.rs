@@ -37,7 +37,7 @@ const SAME_EDIT_WITHIN_MS: u64 = 5 * 60 * 1_000;
 ///     mark: 7,
 /// };
 /// let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
-/// let title = FieldKey::Attribute("title".to_owned());
+/// let title = FieldKey::Attribute("title".into());
 /// let outcome = edit.decide(title, Value::Bytes(b"Captain".to_vec()), dot);
 /// let FieldOutcome::Written(cell) = outcome else { panic!("no other cell competes") };
 /// assert_eq!(cell.cell.rank.time().unix_ms(), 1_000);

@@ -57,6 +57,22 @@ impl SharedFields {
         })))
     }
 
+    /// A repair saves the cells of a damaged row, so a wrong order is no error.
+    pub(crate) fn from_unsorted(mut fields: Vec<(FieldKey, Field)>) -> Self {
+        if !fields.is_sorted_by(|(one, _), (next, _)| one < next) {
+            fields.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            fields.dedup_by(|(one, _), (other, _)| one == other);
+        }
+        Self::new(fields)
+    }
+
+    /// Returns true if a clone exists.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|shared| Arc::strong_count(shared) > 1)
+    }
+
     /// Removes all fields and returns them. It copies them if a clone exists.
     pub(crate) fn take(&mut self) -> impl Iterator<Item = (FieldKey, Field)> + use<> {
         let shared = self.0.take().map(Arc::unwrap_or_clone);
@@ -215,12 +231,6 @@ impl Serialize for SharedFields {
 
 impl<'de> Deserialize<'de> for SharedFields {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut fields: Vec<(FieldKey, Field)> = pairs::deserialize(deserializer)?;
-        // A repair saves the cells of a damaged row, so a wrong order is no error.
-        if !fields.is_sorted_by(|(one, _), (next, _)| one < next) {
-            fields.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-            fields.dedup_by(|(one, _), (other, _)| one == other);
-        }
-        Ok(Self::new(fields))
+        pairs::deserialize(deserializer).map(Self::from_unsorted)
     }
 }

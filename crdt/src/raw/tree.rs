@@ -162,7 +162,6 @@ impl<K: Clone + Ord, V: Clone, S> Tree<K, V, S> {
                 Err(index) => (index, None),
             };
             if let Some(new) = change(&key, old) {
-                entries.reserve_exact(1);
                 entries.insert(index, (key, new));
             }
         }
@@ -235,6 +234,10 @@ impl<'a, K, V, S> Iterator for Iter<'a, K, V, S> {
             }
         }
         self.entries.next().map(|(key, value)| (key, value))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.entries.len(), None)
     }
 }
 

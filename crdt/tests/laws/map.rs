@@ -11,7 +11,7 @@ use crate::{
 };
 
 fn attribute(name: &str) -> FieldKey {
-    FieldKey::Attribute(name.to_owned())
+    FieldKey::Attribute(name.into())
 }
 
 proptest! {
@@ -39,7 +39,7 @@ proptest! {
     #[test]
     fn the_register_shows_the_write_with_the_greatest_rank(steps in steps()) {
         World::run(&steps, |world, replica| {
-            let field = replica.entities[REGISTER].field(&FieldKey::Register(String::new()));
+            let field = replica.entities[REGISTER].field(&FieldKey::Register("".into()));
             assert_eq!(field.map(|field| field.winner().dot), world.latest(replica));
         });
     }

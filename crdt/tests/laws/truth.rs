@@ -183,7 +183,7 @@ impl World {
 
     /// Returns the write to the register that must be shown.
     pub(crate) fn latest(&self, replica: &Replica) -> Option<Dot> {
-        let key = FieldKey::Register(String::new());
+        let key = FieldKey::Register("".into());
         let had = replica.had[REGISTER].iter().copied();
         had.max_by_key(|dot| (self.rank(*dot, &key), *dot))
     }

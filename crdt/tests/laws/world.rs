@@ -334,7 +334,7 @@ impl Replica {
             UserAction::Replace(_, value) => {
                 let set = map.set(NAMES[0], &[*value], dot, time);
                 let others = NAMES[1..].iter().flat_map(|name| {
-                    let key = FieldKey::Attribute((*name).to_owned());
+                    let key = FieldKey::Attribute((*name).into());
                     let stored = entity.field(&key).is_some();
                     if stored {
                         map.unset(name, dot, time)
@@ -355,7 +355,7 @@ impl Replica {
             UserAction::Reset => counter.reset(dot, time),
             UserAction::Discard => counter.delete(dot, time),
             UserAction::Put(value) => vec![FieldCell {
-                field: FieldKey::Register(String::new()),
+                field: FieldKey::Register("".into()),
                 cell: Cell {
                     rank: Rank::at(time),
                     dot,

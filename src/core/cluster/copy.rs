@@ -46,5 +46,5 @@ pub fn cluster_of_copy(store: &Store) -> Result<Option<String>, StoreError> {
 }
 
 fn field() -> FieldKey {
-    FieldKey::Register(COPY_KEY.to_owned())
+    FieldKey::Register(COPY_KEY.into())
 }

@@ -139,7 +139,7 @@ fn all_have_records(seeds: &BTreeSet<ReplicaId>, records: &SeedRecords) -> bool 
 
 /// Each store has one register, so its restarts add none.
 async fn record_seeds(store: &Store, seeds: &BTreeSet<ReplicaId>) -> Result<(), StoreError> {
-    let key = FieldKey::Register(store.identity().store_id.to_string());
+    let key = FieldKey::Register(store.identity().store_id.to_string().into());
     let value = Value::Bytes(codec::encode_versioned(FORMAT, seeds)?);
     let put = |edit: &Edit<'_>| vec![cell(edit, key, value)];
     write_entry(store, entry_id(SEEDS_KEY), put).await.map(drop)

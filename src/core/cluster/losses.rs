@@ -22,7 +22,7 @@ pub fn loss_count(snapshot: &Snapshot) -> Result<u64, StoreError> {
 /// Raises the loss count by one.
 pub(crate) async fn record(store: &Store) -> Result<(), StoreError> {
     let increment = |edit: &Edit<'_>| {
-        let key = FieldKey::Register(edit.dot.replica.to_string());
+        let key = FieldKey::Register(edit.dot.replica.to_string().into());
         let own = edit.entity.field(&key).map_or(0, count).saturating_add(1);
         let value = Value::Bytes(own.to_be_bytes().to_vec());
         vec![cell(edit, key, value)]

@@ -21,7 +21,7 @@ use crate::{
 };
 
 fn field() -> FieldKey {
-    FieldKey::Register("lost_writes".to_owned())
+    FieldKey::Register("lost_writes".into())
 }
 
 fn read(entity: &Entity) -> Option<LostWrites> {

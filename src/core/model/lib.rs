@@ -103,6 +103,7 @@ pub use positions::checkpoint::{
 pub use positions::cut::{Cut, MAX_CUT_BYTES};
 pub use positions::entity_version::EntityVersion;
 pub use positions::position::{LogCursor, PageCursor, Position, Since};
+pub use replication::cell_codec;
 pub use replication::cluster_mark::ClusterMark;
 pub use replication::compact_vector::{CompactVector, HashedVector, InvalidCompactVector, Table};
 pub use replication::frontier::Frontier;

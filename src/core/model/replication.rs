@@ -1,6 +1,7 @@
 //! The data that replicas exchange and that the write-ahead log stores: cells of entities, and
 //! claims about the version vector that become true once the cells are stored.
 
+pub mod cell_codec;
 pub(crate) mod cluster_mark;
 pub(crate) mod compact_vector;
 pub(crate) mod frontier;
@@ -356,12 +357,17 @@ pub enum Invalid {
 impl EntityCells {
     /// Returns the approximate size of the cells in memory, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        /// The size of a cell without the bytes of its value.
+        /// The size of a cell without its name, its context and the bytes of its value.
         const CELL_BYTES: usize = 128;
-        let cells = self.cells.iter();
-        cells
-            .map(|change| CELL_BYTES + change.cell.bytes().map_or(0, <[u8]>::len))
-            .sum()
+        let weight = |FieldCell { field, cell }: &FieldCell| {
+            let name = match field {
+                FieldKey::Register(name) | FieldKey::Attribute(name) => name.len(),
+                FieldKey::Removal(_) | FieldKey::Clearing(_) => 0,
+            };
+            let context = cell.seen.len() * size_of::<Dot>();
+            CELL_BYTES + name + context + cell.bytes().map_or(0, <[u8]>::len)
+        };
+        self.cells.iter().map(weight).sum()
     }
 
     /// Returns the approximate size of the key and the cells in memory, in bytes.

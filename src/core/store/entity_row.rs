@@ -1,32 +1,39 @@
-//! Encodes and hashes the row of an entity. A row is plain or compressed:
+//! Encodes and hashes the row of an entity:
 //!
 //! ```text
-//! plain:       1, hash, entity
-//! compressed:  2, hash, length of the entity (4 bytes), entity as one block of LZ4
+//! short:       3, hash (16 bytes), plain length, cells
+//! compressed:  4, hash, plain length, length of the cells (4 bytes), cells as one block of LZ4
 //! ```
 //!
-//! All cells of one write have the same time, replica, sequence number and context. Together these
-//! are longer than most values, and LZ4 stores them once.
-//!
-//! Hashes, limits, quotas and budgets count the plain row. So compression changes no result.
-//!
-//! The rows of 0.5.0 are all plain. They stay so until their entity changes, or `compact` runs.
+//! The cells are in the [shared encoding](grapevine_model::cell_codec). Hashes, limits, quotas and
+//! budgets count the [plain one](crate::old_formats), in which each cell stands alone. So they do
+//! not depend on the format of a row, and a write can update them from the fields that it changes.
+
+use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, Field, FieldKey};
-use grapevine_model::{Deletions, EntityId, short_hash};
+use grapevine_model::{
+    Deletions, EntityId,
+    cell_codec::{Decoder, Encoder},
+    short_hash,
+};
 use grapevine_util::codec::{self, CodecError};
 use lz4_flex::block;
 
-use crate::{StoreError, Table, files::data::long_values::MAX_PLAIN_BYTES};
+use crate::{StoreError, Table, old_formats};
 
-const PLAIN_FORMAT: u8 = 1;
-const COMPRESSED_FORMAT: u8 = 2;
-const HASH_BYTES: usize = 16;
+const FORMAT: u8 = 3;
+const COMPRESSED_FORMAT: u8 = 4;
+pub(crate) const HASH_BYTES: usize = 16;
 /// The length of the format byte and the hash.
-const HEADER_BYTES: usize = 1 + HASH_BYTES;
+pub(crate) const HEADER_BYTES: usize = 1 + HASH_BYTES;
 
-/// An entity with fewer fields, such as a key-value, repeats too little to be compressed.
+/// The lengths of the rows that are compressed. A shorter one has little text, and LZ4 would cost
+/// more than all its encoding. The file compresses a longer one with zstd.
+const COMPRESSED_BYTES: RangeInclusive<usize> = 512..=256 * 1_024;
+
+/// An entity with fewer fields, such as a key-value, is not compressed: it may be a part of a photo.
 const MIN_COMPRESSED_FIELDS: usize = 3;
 
 /// A stored entity: its share of the digest, and its cells.
@@ -40,19 +47,96 @@ pub struct StoredEntity {
     pub(crate) copied_bytes: usize,
 }
 
-pub(super) fn encode_entity(hash: u128, entity: &Entity) -> Result<Bytes, StoreError> {
-    let mut row = Vec::with_capacity(256);
-    row.push(PLAIN_FORMAT);
-    row.extend_from_slice(&hash.to_be_bytes());
-    codec::encode_into(entity, &mut row)?;
-    Ok(compress(row, entity))
+/// A version of an entity, and the only fields in which the next one differs.
+#[derive(Debug)]
+pub(crate) struct FieldChange {
+    pub(crate) before: StoredEntity,
+    /// The fields of the merged cells.
+    pub(crate) keys: BTreeSet<FieldKey>,
+    /// The fields in whose values masks have erased members.
+    pub(crate) erased: BTreeSet<FieldKey>,
 }
 
+impl FieldChange {
+    /// Returns the fields that differ.
+    pub(crate) fn fields(&self) -> impl Iterator<Item = &FieldKey> {
+        self.keys.union(&self.erased)
+    }
+
+    /// Returns false if the change to `after` alters the hashes of the other fields too: a removal
+    /// that hides an entity takes all its fields out of the digest.
+    pub(crate) fn keeps_other_hashes(&self, after: &Entity) -> bool {
+        let is_removed = |entity: &Entity| !entity.is_visible() && !entity.removed().is_empty();
+        !is_removed(&self.before.entity) && !is_removed(after)
+    }
+}
+
+impl StoredEntity {
+    /// Hashes and measures the fields of `change`, or all. Also returns their plain length.
+    pub(crate) fn new(
+        id: &EntityId,
+        entity: &Entity,
+        change: Option<&FieldChange>,
+    ) -> Result<(Self, usize), StoreError> {
+        let mut stored = Self {
+            entity: entity.clone(),
+            ..Self::default()
+        };
+        let Some(change) = change else {
+            (stored.hash, stored.row_bytes) = measure(id, entity, entity.fields())?;
+            let bytes = stored.row_bytes;
+            return Ok((stored, bytes));
+        };
+        let changed = |entity: &Entity| {
+            let fields = change.fields();
+            measure(
+                id,
+                entity,
+                fields.filter_map(|key| Some((key, entity.field(key)?))),
+            )
+        };
+        let (old_hash, old_bytes) = changed(&change.before.entity)?;
+        let (hash, bytes) = changed(entity)?;
+        stored.hash = change.before.hash.wrapping_sub(old_hash).wrapping_add(hash);
+        stored.row_bytes = (change.before.row_bytes + bytes).saturating_sub(old_bytes);
+        Ok((stored, bytes))
+    }
+
+    /// Returns its row.
+    pub(crate) fn encode(&self) -> Result<Bytes, StoreError> {
+        /// Enough for most names, with their flags and lengths.
+        const FIELD_BYTES: usize = 24;
+        let entity = &self.entity;
+        let capacity = 96 + FIELD_BYTES * entity.field_count() + entity.value_bytes();
+        let mut row = Vec::with_capacity(capacity);
+        row.push(FORMAT);
+        row.extend_from_slice(&self.hash.to_be_bytes());
+        codec::encode_into(&self.row_bytes, &mut row)?;
+        let cells_start = row.len();
+        Encoder::new(&mut row).entity(entity)?;
+        if entity.field_count() >= MIN_COMPRESSED_FIELDS && COMPRESSED_BYTES.contains(&row.len()) {
+            let block = block::compress_prepend_size(&row[cells_start..]);
+            if cells_start + block.len() < row.len() {
+                row[0] = COMPRESSED_FORMAT;
+                row.truncate(cells_start);
+                row.extend(block);
+            }
+        }
+        Ok(row.into())
+    }
+}
+
+/// Decodes a row of this release or of an earlier one.
 pub(super) fn decode_entity(row: &[u8]) -> Result<StoredEntity, StoreError> {
-    let entity = match compressed_block(row) {
-        Some((length, block)) => decompress(length, block).and_then(|bytes| codec::decode(&bytes)),
-        None => codec::decode_versioned(PLAIN_FORMAT, row)
-            .map(|(_hash, entity): ([u8; HASH_BYTES], _)| entity),
+    let decode = |cells: &[u8]| {
+        let mut decoder = Decoder::new(cells);
+        let entity = decoder.entity()?;
+        decoder.finish().map(|()| entity)
+    };
+    let entity = match split(row) {
+        Some((FORMAT, _, cells)) => decode(cells),
+        Some((_, _, block)) => decompress(block).and_then(|cells| decode(&cells)),
+        None => old_formats::decode_entity(row),
     };
     let entity = entity.map_err(|source| StoreError::Row {
         table: Table::Entities.name(),
@@ -66,33 +150,26 @@ pub(super) fn decode_entity(row: &[u8]) -> Result<StoredEntity, StoreError> {
     })
 }
 
-/// Returns the length that the row of an entity has without compression.
+/// Returns the length that the row of an entity has in the plain encoding.
 pub(super) fn plain_length(row: &[u8]) -> usize {
-    compressed_block(row).map_or(row.len(), |(length, _)| length.saturating_add(HEADER_BYTES))
+    split(row).map_or_else(|| old_formats::plain_length(row), |(_, length, _)| length)
 }
 
-/// Returns the shorter form of `row`, which is the plain row of `entity`.
-fn compress(row: Vec<u8>, entity: &Entity) -> Bytes {
-    // The file compresses a longer row with zstd.
-    if entity.field_count() >= MIN_COMPRESSED_FIELDS && row.len() <= MAX_PLAIN_BYTES {
-        let block = block::compress_prepend_size(&row[HEADER_BYTES..]);
-        if HEADER_BYTES + block.len() < row.len() {
-            let hash = &row[1..HEADER_BYTES];
-            return [&[COMPRESSED_FORMAT], hash, &block].concat().into();
-        }
-    }
-    row.into_boxed_slice().into()
+/// Returns the format, the plain length and the cells. `None` for a row of an earlier release.
+fn split(row: &[u8]) -> Option<(u8, usize, &[u8])> {
+    let (&[format @ (FORMAT | COMPRESSED_FORMAT), ..], mut rest) =
+        row.split_first_chunk::<HEADER_BYTES>()?
+    else {
+        return None;
+    };
+    Some((format, codec::decode_front(&mut rest).ok()?, rest))
 }
 
-/// Returns the length of the entity in a compressed row, and its block. `None` for other rows.
-fn compressed_block(row: &[u8]) -> Option<(usize, &[u8])> {
-    let rest = row.strip_prefix(&[COMPRESSED_FORMAT])?.get(HASH_BYTES..)?;
-    block::uncompressed_size(rest).ok()
-}
-
-fn decompress(length: usize, block: &[u8]) -> Result<Vec<u8>, CodecError> {
+/// Decompresses a block of LZ4 that begins with the length of its content.
+pub(crate) fn decompress(block: &[u8]) -> Result<Vec<u8>, CodecError> {
     // A damaged length must not decide how much memory is allocated.
-    if length <= MAX_PLAIN_BYTES
+    if let Ok((length, block)) = block::uncompressed_size(block)
+        && length <= *COMPRESSED_BYTES.end()
         && let Ok(bytes) = block::decompress(block, length)
         && bytes.len() == length
     {
@@ -103,55 +180,41 @@ fn decompress(length: usize, block: &[u8]) -> Result<Vec<u8>, CodecError> {
 
 /// Returns the share of an entity in the digest of its partition: the sum of a hash for each cell
 /// of [`Entity::digested`]. That hash is the first 16 bytes of BLAKE3 over the id, the fence, the
-/// key of the field and the cell. So a hidden entity has the hash 0.
+/// key of the field and the cell, in the plain encoding. So a hidden entity has the hash 0.
 pub fn entity_hash(id: &EntityId, entity: &Entity) -> Result<u128, StoreError> {
-    encode_fields(id, entity, entity.fields(), &mut Vec::new())
+    measure(id, entity, entity.fields()).map(|(hash, _)| hash)
 }
 
-/// Returns the results of [`entity_hash`] and [`encode_entity`], and encodes each cell only once.
-pub(super) fn hash_and_encode(id: &EntityId, entity: &Entity) -> Result<(u128, Bytes), StoreError> {
-    let mut row = Vec::with_capacity(128 + 96 * entity.field_count() + entity.value_bytes());
-    let hash = encode_fields(id, entity, entity.fields(), &mut row)?;
-    row[1..=HASH_BYTES].copy_from_slice(&hash.to_be_bytes());
-    Ok((hash, compress(row, entity)))
-}
-
-/// Appends the head of the plain row of `entity`, with the hash 0, and some of its `fields`.
-/// Returns their share of the hash.
-pub(super) fn encode_fields<'a>(
+/// Returns the hash and the length of a plain row of `entity` that has only these `fields`.
+fn measure<'a>(
     id: &EntityId,
     entity: &Entity,
     fields: impl Iterator<Item = (&'a FieldKey, &'a Field)>,
-    row: &mut Vec<u8>,
-) -> Result<u128, StoreError> {
-    row.push(PLAIN_FORMAT);
-    row.extend_from_slice(&[0; HASH_BYTES]);
-    codec::encode_into(&(entity.fence(), entity.field_count()), row)?;
+) -> Result<(u128, usize), StoreError> {
     let mut input = Vec::with_capacity(256);
-    codec::encode_into(&(id, entity.fence()), &mut input)?;
-    let head_bytes = input.len();
+    codec::encode_into(id, &mut input)?;
+    let id_end = input.len();
+    codec::encode_into(&entity.fence(), &mut input)?;
+    let fence_end = input.len();
+    let mut length = HEADER_BYTES + fence_end - id_end + codec::encoded_len(&entity.field_count())?;
     let is_compared = is_compared(id);
     let is_digested = entity.digest_filter();
     let mut hash = 0_u128;
     for (key, field) in fields {
-        let key_start = row.len();
-        codec::encode_into(key, row)?;
-        let key_end = row.len();
-        for (index, cell) in field.cells().enumerate() {
-            let cell_start = row.len();
-            codec::encode_into(cell, row)?;
+        input.truncate(fence_end);
+        codec::encode_into(key, &mut input)?;
+        let key_end = input.len();
+        length += key_end - fence_end + codec::encoded_len(&field.conflicts().len())?;
+        for cell in field.cells() {
+            input.truncate(key_end);
+            codec::encode_into(cell, &mut input)?;
+            length += input.len() - key_end;
             if is_compared && is_digested(key, field, cell) {
-                input.truncate(head_bytes);
-                input.extend_from_slice(&row[key_start..key_end]);
-                input.extend_from_slice(&row[cell_start..]);
                 hash = hash.wrapping_add(short_hash(&input));
-            }
-            if index == 0 {
-                codec::encode_into(&field.conflicts().len(), row)?;
             }
         }
     }
-    Ok(hash)
+    Ok((hash, length))
 }
 
 /// Returns the hash in the row of an entity, without decoding the cells; 0 if the row is too short.

@@ -25,6 +25,7 @@ mod handle;
 mod kernel;
 mod large_entity;
 mod maintenance;
+mod old_formats;
 mod options;
 mod prefetch;
 mod reading;

@@ -13,9 +13,7 @@ use grapevine_model::{
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
-pub(crate) use crate::entity_row::{
-    decode_entity, encode_entity, entity_hash, is_hidden, plain_length, stored_hash,
-};
+pub(crate) use crate::entity_row::{decode_entity, is_hidden, plain_length, stored_hash};
 use crate::{StoreError, StoredEntity, Table};
 
 const LOG_FORMAT: u8 = 1;
@@ -248,8 +246,8 @@ pub(super) fn parse_history_time(key: &[u8]) -> Option<(Timestamp, Vec<u8>)> {
     Some((time, version.to_vec()))
 }
 
-/// Returns the length of a value of `table` without compression. The write-ahead log is not
-/// compressed, so the limits of a commit and of a memtable must count this length.
+/// Returns the length of a value of `table` in the plain encoding. The limits of a commit and of a
+/// memtable count this length, because the work and the decoded cells grow with it.
 pub(super) fn plain_value_length(table: Table, value: &[u8]) -> usize {
     if table == Table::Entities {
         plain_length(value)

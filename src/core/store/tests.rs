@@ -2,7 +2,6 @@
 
 mod changes;
 mod commit;
-mod compression;
 mod copies;
 mod crash;
 mod damage;
@@ -22,6 +21,7 @@ mod packs;
 mod readers;
 mod restart;
 mod reused_dots;
+mod row_formats;
 mod search;
 mod transitions;
 mod usage;

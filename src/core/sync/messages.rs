@@ -1,17 +1,18 @@
 //! All messages between peers.
 //!
 //! On the wire, a frame is a length (4 bytes, big-endian, at most [`MAX_FRAME_BYTES`]) and a
-//! [`Message`] encoded with [`codec`](grapevine_util::codec). The first message in each direction
+//! [`Message`] encoded with [`codec`](grapevine_util::codec), and its cells with
+//! [`cell_codec`](grapevine_model::cell_codec). The first message in each direction
 //! is [`Message::Hello`]. It is not sent again.
 //!
 //! In a message with a page, the entities come first. So a repeated page begins with the same
 //! bytes, and a connection can go on where the last one broke.
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Rank, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{Dot, Rank, ReplicaId, Timestamp};
 use grapevine_model::{
     CommitRecord, CompactVector, Condition, Cursor, EntityCells, EntityId, EntityState, LayoutId,
-    ListingPage, PartitionId, PartitionState, PartitionSummary, Root, Table,
+    ListingPage, PartitionId, PartitionState, PartitionSummary, Root, Table, cell_codec::messages,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -103,6 +104,7 @@ pub struct CompactFrontier {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactDelta {
     /// The entities, each with every cell that the base does not cover.
+    #[serde(with = "messages::entities")]
     pub entities: Vec<EntityCells>,
     /// The vector of the snapshot from which the page was read.
     pub vector: CompactVector,
@@ -309,6 +311,7 @@ pub enum Message {
     Cells {
         /// The entities, with all their cells, in order. One that the sender does not have has no
         /// cells. One that is damaged there is left out.
+        #[serde(with = "messages::entities")]
         entities: Vec<EntityCells>,
         /// The request that it answers.
         id: PageId,
@@ -322,6 +325,7 @@ pub enum Message {
         /// The sender's clock. No timestamp in the records is greater.
         clock: Timestamp,
         /// The records of one commit, in order. The transport needs them as the last field.
+        #[serde(with = "messages::records")]
         records: Vec<CommitRecord>,
     },
     /// A gossip message that is too large for a datagram. The engine does not see it.
@@ -389,6 +393,28 @@ pub enum Message {
     /// Like [`Self::Refused`], from a hub to a leaf that was locked out or replaced. The leaf then
     /// refuses the writes of its clients.
     Revoked(String),
+}
+
+impl Message {
+    /// Returns the approximate memory of the lists whose cells share their stamps. It can be many
+    /// times the size of the frame.
+    #[must_use]
+    pub fn weight_of_cells(&self) -> usize {
+        let weight = |list: &[EntityCells]| list.iter().map(EntityCells::weight_with_key).sum();
+        match self {
+            Self::Delta { delta, .. } => weight(&delta.entities),
+            Self::Cells { entities, .. } => weight(entities),
+            Self::Push { records, .. } => records
+                .iter()
+                .map(|record| {
+                    size_of_val(record)
+                        + record.needs.len() * size_of::<Dot>()
+                        + weight(&record.entities)
+                })
+                .sum(),
+            _ => 0,
+        }
+    }
 }
 
 /// The endpoint that serves the calls on a connection.

@@ -68,13 +68,20 @@ pub fn encoded_len<T: Serialize>(value: &T) -> Result<usize, CodecError> {
 }
 
 /// Decodes a value. It must use all of `bytes`.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    let (value, read) = bincode::serde::decode_from_slice(bytes, CONFIG)
-        .map_err(|error| CodecError::Decode(error.to_string()))?;
-    match bytes.len() - read {
+pub fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, CodecError> {
+    let value = decode_front(&mut bytes)?;
+    match bytes.len() {
         0 => Ok(value),
         trailing => Err(CodecError::Trailing(trailing)),
     }
+}
+
+/// Decodes the value at the start of `bytes`, and removes it from them.
+pub fn decode_front<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, CodecError> {
+    let (value, read) = bincode::serde::decode_from_slice(bytes, CONFIG)
+        .map_err(|error| CodecError::Decode(error.to_string()))?;
+    *bytes = &bytes[read..];
+    Ok(value)
 }
 
 /// Returns the format byte `format`, followed by the encoding of `value`.

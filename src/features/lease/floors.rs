@@ -74,7 +74,7 @@ pub(crate) async fn write(
         return Ok(());
     }
     let put = |edit: Edit<'_>| {
-        let field = FieldKey::Register(String::new());
+        let field = FieldKey::Register("".into());
         let value = Value::Bytes(Vec::new());
         Ok((vec![register_cell(field, value, edit.dot, edit.time)], ()))
     };

@@ -177,7 +177,7 @@ impl MemberRecords {
     async fn write(self, store: &Store, members: Vec<Uuid>, record: Vec<u8>) -> Result<(), String> {
         let put = move |edit: Edit<'_>| {
             let cells = members.iter().map(|member| {
-                let field = FieldKey::Register(member.to_string());
+                let field = FieldKey::Register(member.to_string().into());
                 register_cell(field, Value::Bytes(record.clone()), edit.dot, edit.time)
             });
             Ok::<_, Infallible>((cells.collect(), ()))

@@ -42,7 +42,7 @@ fn token_id(key: &str) -> EntityId {
 /// Writes to the partition of the access tokens, and leaves the HTTP API open.
 async fn put_token(store: &Store, key: &str, value: &'static str) {
     let write = move |edit: Edit<'_>| {
-        let field = FieldKey::Register(String::new());
+        let field = FieldKey::Register("".into());
         let cell = register_cell(field, Value::Bytes(value.into()), edit.dot, edit.time);
         Ok::<_, Infallible>((vec![cell], ()))
     };
@@ -235,7 +235,7 @@ async fn store_unclaimed_removal(store: &Store) {
     );
     let id = EntityId::new(Collection::Members, thief.to_string()).expect("a short key");
     let time = store.clock();
-    let field = FieldKey::Register("member".to_owned());
+    let field = FieldKey::Register("member".into());
     let cells = vec![register_cell(
         field,
         Value::Tombstone,

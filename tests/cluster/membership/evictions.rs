@@ -145,7 +145,7 @@ async fn hubs_whose_evictor_has_gone_say_so_and_go_on_without_it() {
         );
         let written = ann.store().write(WriteMode::Queued, id, move |edit| {
             let cell = register_cell(
-                FieldKey::Register(record),
+                FieldKey::Register(record.into()),
                 Value::Bytes(Vec::new()),
                 edit.dot,
                 edit.time,

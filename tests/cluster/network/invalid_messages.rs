@@ -44,7 +44,7 @@ fn cells(writer: ReplicaId, seq: u64, time: Timestamp, value: &[u8]) -> EntityCe
         id: id(),
         fence: None,
         cells: vec![FieldCell {
-            field: FieldKey::Register("value".to_owned()),
+            field: FieldKey::Register("value".into()),
             cell,
         }],
     }

@@ -340,7 +340,7 @@ fn rewrite(edit: &Edit<'_>, name: &str, value: u32) -> Vec<FieldCell> {
 
 fn register(edit: &Edit<'_>, value: Value) -> FieldCell {
     FieldCell {
-        field: FieldKey::Register("value".to_owned()),
+        field: FieldKey::Register("value".into()),
         cell: Cell {
             rank: Rank::at(edit.time),
             dot: edit.dot,

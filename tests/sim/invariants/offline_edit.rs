@@ -104,7 +104,7 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
     let only_cancels =
         matches!(decided.fate, EditOutcome::Lost(_)) && timed(decided).next().is_none();
     // An edit that changes nothing still leaves its marker.
-    let marker = FieldKey::Attribute(decided.incoming.edit.marker());
+    let marker = FieldKey::Attribute(decided.incoming.edit.marker().into());
     let changes_nothing = decided.cells.iter().all(|cell| cell.field == marker);
     if applied == changes_nothing && !only_cancels {
         return Err("the outcome does not match the cells".to_owned());
@@ -124,7 +124,7 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
             ));
         }
     }
-    let value = FieldKey::Register("value".to_owned());
+    let value = FieldKey::Register("value".into());
     let visible: Option<&Cell> = decided
         .entity
         .field(&value)
@@ -156,10 +156,8 @@ fn check_late(decided: &DecidedEdit) -> Result<(), String> {
         && !exists(&decided.entity);
     // A creation does not build on what its client had read, and neither does a put after a
     // deletion that the client knew.
-    let request = FieldKey::Attribute("request".to_owned());
-    let register = decided
-        .entity
-        .field(&FieldKey::Register("value".to_owned()));
+    let request = FieldKey::Attribute("request".into());
+    let register = decided.entity.field(&FieldKey::Register("value".into()));
     let creates = decided.cells.iter().any(|cell| cell.field == request)
         || register.is_some_and(|deleted| was_read(decided, deleted.winner().dot));
     if has_lost_entity && !creates && exists(&merged(&decided.entity, &decided.cells)) {

@@ -115,7 +115,7 @@ fn stands(entity: &Entity, listed: &[Conflict], name: &str, bytes: &[u8]) -> boo
     if !entity.is_visible() {
         return false;
     }
-    let field = entity.field(&FieldKey::Attribute(name.to_owned()));
+    let field = entity.field(&FieldKey::Attribute(name.into()));
     let visible = field.is_some_and(|field| field.winner().value == Value::Bytes(bytes.to_vec()));
     let text = String::from_utf8_lossy(bytes);
     visible

@@ -116,7 +116,7 @@ impl CounterState {
 }
 
 fn is_reset(counted: &[CounterWrite], dot: Dot) -> bool {
-    let slot = FieldKey::Attribute(format!("+{}", Origin::from(dot.replica)));
+    let slot = FieldKey::Attribute(format!("+{}", Origin::from(dot.replica)).into());
     forgets(counted).any(|write| write.seen.counted(&slot, dot))
 }
 

@@ -49,7 +49,7 @@ fn catches_up(world: &mut World, limit_ms: u64) -> bool {
 
 #[test]
 fn a_page_that_takes_minutes_arrives_once() {
-    let ids = ids_in_one_partition(Collection::Kv, 200);
+    let ids = ids_in_one_partition(Collection::Kv, 600);
     let mut fast = apart(1_000_000, &ids, None);
     assert!(catches_up(&mut fast, 10_000));
     let bytes = fast.network.bytes;

@@ -189,7 +189,7 @@ impl World {
                 };
                 let bytes = field.winner().bytes()?;
                 let value = bytes.try_into().map(u32::from_be_bytes);
-                Some((name.clone(), value.expect("the value has four bytes")))
+                Some((name.to_string(), value.expect("the value has four bytes")))
             })
             .collect()
     }

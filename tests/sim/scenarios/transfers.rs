@@ -86,7 +86,7 @@ impl World {
             seen: CausalContext::default(),
             value: Value::Bytes(vec![7]),
         };
-        let field = FieldKey::Register("value".to_owned());
+        let field = FieldKey::Register("value".into());
         let op = Op {
             partition: id.partition(),
             entities: vec![EntityCells {

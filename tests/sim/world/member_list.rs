@@ -63,7 +63,7 @@ enum EntryState {
 
 /// Reads the state of an entry. Returns `None` if it was deleted.
 fn entry_state(entity: &Entity, is_whole: impl Fn(Dot) -> bool) -> Option<EntryState> {
-    let field = entity.field(&FieldKey::Register("value".to_owned()))?;
+    let field = entity.field(&FieldKey::Register("value".into()))?;
     let winner = field.winner();
     match &winner.value {
         Value::Bytes(bytes) => {

@@ -170,7 +170,7 @@ fn key(field: &FieldKey) -> String {
     match field {
         FieldKey::Removal(replica) => format!("removal {}", short(*replica)),
         FieldKey::Clearing(replica) => format!("clearing {}", short(*replica)),
-        FieldKey::Register(name) | FieldKey::Attribute(name) => name.clone(),
+        FieldKey::Register(name) | FieldKey::Attribute(name) => name.to_string(),
     }
 }
 

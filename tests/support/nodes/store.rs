@@ -23,7 +23,7 @@ pub async fn put(store: &Store, key: &str, value: &[u8]) {
                 seen: CausalContext::default(),
                 value: Value::Bytes(value),
             };
-            let field = FieldKey::Register(FIELD.to_owned());
+            let field = FieldKey::Register(FIELD.into());
             Ok::<_, Infallible>((vec![FieldCell { field, cell }], ()))
         })
         .await
@@ -52,7 +52,7 @@ pub async fn put_many(store: &Store, keys: impl Iterator<Item = String>, value: 
 pub fn get(store: &Store, key: &str) -> Option<Vec<u8>> {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     let entity = store.snapshot().entity(&id).expect("it can be read")?;
-    let field = entity.field(&FieldKey::Register(FIELD.to_owned()))?;
+    let field = entity.field(&FieldKey::Register(FIELD.into()))?;
     field.winner().bytes().map(<[u8]>::to_vec)
 }
 

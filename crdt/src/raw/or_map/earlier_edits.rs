@@ -24,6 +24,9 @@ impl Entity {
     /// there are none. Their edit markers may be forgotten before the clean-up.
     #[must_use]
     pub fn cancel_superseded(&self, dot: Dot) -> Vec<FieldCell> {
+        if !self.may_need_clean_up() {
+            return Vec::new();
+        }
         let cancellations = OrMapView::metadata_fields(self)
             .filter(|(key, _)| cancelled_edits(key).is_some())
             .flat_map(|(_, field)| field.cells().filter(|cell| !cell.is_marker()));

@@ -53,8 +53,8 @@ impl<'a> Masks<'a> {
         let rest = erase(entry.bytes, &members)?;
         let mut cell = entry.cell.clone();
         match &mut cell.value {
-            Value::Part(Part(Content::Value(_, bytes))) => *bytes = rest,
-            Value::Part(Part(Content::TaggedValue(value))) => value.bytes = rest,
+            Value::Part(Part(Content::Value(_, bytes))) => *bytes = rest.into(),
+            Value::Part(Part(Content::TaggedValue(value))) => value.bytes = rest.into(),
             _ => return None,
         }
         Some(cell)

@@ -6,7 +6,7 @@ use super::{
     part::{Content, Part},
     path::{self, Path},
 };
-use crate::raw::{Cell, Dot, FieldKey, Origin, SINGLE_VALUE_PREFIX, Value};
+use crate::raw::{Cell, Dot, FieldKey, FieldName, Origin, SINGLE_VALUE_PREFIX, Value};
 
 /// The length of an [`Origin`] as text.
 const ORIGIN_CHARS: usize = 12;
@@ -35,11 +35,11 @@ pub(crate) const fn content(cell: &Cell) -> Option<&Content> {
 }
 
 pub(super) fn register_key() -> FieldKey {
-    FieldKey::Register("value".to_owned())
+    FieldKey::Register("value".into())
 }
 
 pub(super) fn value_key(name: &str) -> FieldKey {
-    FieldKey::Attribute(["=", name].concat())
+    FieldKey::Attribute(FieldName::const_new("=") + name)
 }
 
 /// Returns true for a result of [`value_key`].
@@ -49,7 +49,7 @@ pub(super) fn is_value_key(key: &FieldKey) -> bool {
 
 /// Returns the key for a value that must be cancellable without the earlier values of its replica.
 fn single_value_key(name: &str, dot: Dot) -> FieldKey {
-    FieldKey::Attribute(format!("{SINGLE_VALUE_PREFIX}{name}{}", dot_text(dot)))
+    FieldKey::Attribute(format!("{SINGLE_VALUE_PREFIX}{name}{}", dot_text(dot)).into())
 }
 
 /// Returns true for a value under a key with the [`SINGLE_VALUE_PREFIX`].
@@ -65,7 +65,7 @@ pub(super) fn value_keys(path: &Path<'_>, dot: Dot) -> impl Iterator<Item = Fiel
     (0_usize..).map(move |index| match (path.is_field(), index) {
         (true, 0) => value_key(path.field),
         (true, _) => single_value_key(path.field, dot),
-        (false, _) => FieldKey::Attribute(format!("{PATH_PREFIX}{path}={index}")),
+        (false, _) => FieldKey::Attribute(format!("{PATH_PREFIX}{path}={index}").into()),
     })
 }
 
@@ -74,12 +74,13 @@ pub(super) fn value_keys(path: &Path<'_>, dot: Dot) -> impl Iterator<Item = Fiel
 pub(super) fn creation_keys(path: Option<&Path<'_>>, dot: Dot) -> impl Iterator<Item = FieldKey> {
     let path = path.map_or_default(Path::to_string);
     let origin = Origin::from(dot.replica);
-    (0_usize..)
-        .map(move |index| FieldKey::Attribute(format!("{PATH_PREFIX}{path}{{{origin}{index}")))
+    (0_usize..).map(move |index| {
+        FieldKey::Attribute(format!("{PATH_PREFIX}{path}{{{origin}{index}").into())
+    })
 }
 
 pub(super) fn mask_key(path: &Path<'_>) -> FieldKey {
-    FieldKey::Attribute(format!("{PATH_PREFIX}{path}-"))
+    FieldKey::Attribute(format!("{PATH_PREFIX}{path}-").into())
 }
 
 pub(crate) fn is_map_creation(key: &FieldKey) -> bool {
@@ -117,7 +118,7 @@ pub(super) fn value_path(key: &FieldKey) -> Option<Path<'_>> {
 }
 
 pub(crate) fn slot_key(name: &str, owner: Origin) -> FieldKey {
-    FieldKey::Attribute(format!("+{name}{owner}"))
+    FieldKey::Attribute(format!("+{name}{owner}").into())
 }
 
 /// The keys that have the same beginning, and then a fixed number of hexadecimal digits. The keys
@@ -140,7 +141,7 @@ impl KeyRange {
 
     fn new(kind: &str, name: &str, digits: usize) -> Self {
         let [first, last] = ["0", "f"]
-            .map(|digit| FieldKey::Attribute([kind, name, &digit.repeat(digits)].concat()));
+            .map(|digit| FieldKey::Attribute([kind, name, &digit.repeat(digits)].concat().into()));
         Self { first, last }
     }
 
@@ -167,13 +168,13 @@ pub(super) fn field_name(key: &FieldKey) -> &str {
 }
 
 pub(super) fn lifetimes_key() -> FieldKey {
-    FieldKey::Attribute("lifetimes".to_owned())
+    FieldKey::Attribute("lifetimes".into())
 }
 
 /// Returns the key of the tombstone by which a client's next edit knows that it has cleared the
 /// map.
 pub(super) fn cleared_key() -> FieldKey {
-    FieldKey::Attribute("cleared".to_owned())
+    FieldKey::Attribute("cleared".into())
 }
 
 /// Some edits of one client. The name of each edit marker is `client` and then a number.
@@ -208,7 +209,7 @@ pub(super) fn cancellation_key(
         )
     });
     let end = if is_nested { PATH_PREFIX } else { "" };
-    FieldKey::Attribute(format!("-{}{edits}{end}", dot_text(dot)))
+    FieldKey::Attribute(format!("-{}{edits}{end}", dot_text(dot)).into())
 }
 
 /// Reads the edits in a result of [`cancellation_key`].

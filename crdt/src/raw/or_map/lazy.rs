@@ -211,7 +211,7 @@ impl<'a> LazyOrMap<'a> {
         let paths: BTreeSet<Path<'_>> = paths.collect();
         let names: BTreeSet<_> = paths.iter().map(Path::field).collect();
         let mut selection = OrMapView::selection(entity);
-        let creations = entity.fields_with_prefix(MAP_CREATION_PREFIX.to_owned());
+        let creations = entity.fields_with_prefix(MAP_CREATION_PREFIX);
         selection.fields.extend(
             creations.filter(|(_, field)| field.cells().any(|cell| content(cell).is_some())),
         );

@@ -49,15 +49,19 @@ impl From<Option<u64>> for Deadline {
 /// The write that began a generation. A newer one is greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GenerationId {
-    pub(super) time: Timestamp,
-    pub(super) origin: Origin,
+    /// The time of that write.
+    pub time: Timestamp,
+    /// Its replica.
+    pub origin: Origin,
 }
 
 /// Writes that expire together. A write joins the greatest generation that is live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Generation {
-    pub(crate) deadline: Deadline,
-    pub(super) id: GenerationId,
+pub struct Generation {
+    /// The deadline that the writer knew.
+    pub deadline: Deadline,
+    /// The write that began it.
+    pub id: GenerationId,
 }
 
 impl Generation {

@@ -190,7 +190,7 @@ impl Entity {
             generation: entry.generation,
             creates_map: entry.creates_map,
             id: Some(entry.id()),
-            bytes: entry.bytes.to_vec(),
+            bytes: entry.bytes.into(),
         }))
         .into()
     }

@@ -157,7 +157,7 @@ fn usable_index(entity: &Entity) -> Option<&VersionIndex> {
 /// callers need only the first ones.
 fn counts(entity: &Entity) -> impl Iterator<Item = (Origin, Count)> {
     let mut slots = entity
-        .fields_with_prefix("+".to_owned())
+        .fields_with_prefix("+")
         .filter(|(_, field)| field.cells().any(|cell| content(cell).is_some()))
         .peekable();
     let steps = iter::from_fn(move || {
@@ -190,7 +190,7 @@ mod tests {
             let name = if seq == 1 { "title" } else { "text" };
             let mut cells = write.set(name, Vec::new()).finish();
             if seq > 1 {
-                let key = FieldKey::Attribute(format!("{EDIT_MARKER_PREFIX}{seq}"));
+                let key = FieldKey::Attribute(format!("{EDIT_MARKER_PREFIX}{seq}").into());
                 let seen = CausalContext::default();
                 cells.push(FieldCell::new(
                     key,

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Corrections, Deadline, Generation, lifetimes::Lifetimes, slot::Slot};
+use super::{
+    Corrections, Deadline, Generation, lifetimes::Lifetimes, slot::Slot, value_bytes::ValueBytes,
+};
 use crate::raw::{Dot, Observation, Origin, Seq, raw_bytes};
 
 /// The approximate size of an entry of a slot or a cancellation.
@@ -17,7 +19,7 @@ pub struct Part(pub(crate) Content);
 /// The order of the variants is part of the stored encoding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Content {
-    Value(Generation, #[serde(with = "raw_bytes")] Vec<u8>),
+    Value(Generation, #[serde(with = "raw_bytes")] ValueBytes),
     Slot(Box<Slot>),
     Lifetimes(Box<Lifetimes>),
     Cancellation(Box<Cancellation>),
@@ -44,12 +46,13 @@ pub(crate) struct TaggedValue {
     /// The name by which masks know it, if that is not the dot of its cell.
     pub(super) id: Option<ValueId>,
     #[serde(with = "raw_bytes")]
-    pub(super) bytes: Vec<u8>,
+    pub(super) bytes: ValueBytes,
 }
 
 /// The name by which a mask knows a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) enum ValueId {
+pub enum ValueId {
+    /// The dot under which it was first written.
     Write(Origin, Seq),
     /// The id of an offline edit, which two nodes may have written under different dots.
     Edit([u8; 16]),

@@ -49,7 +49,7 @@ impl Entity {
     /// Returns true if a creation of the object at `path` is stored.
     #[must_use]
     pub fn has_creation(&self, path: &Path<'_>) -> bool {
-        self.fields_with_prefix(format!("{PATH_PREFIX}{path}{{"))
+        self.fields_with_prefix(&format!("{PATH_PREFIX}{path}{{"))
             .any(|(_, field)| field.cells().any(|cell| content(cell).is_some()))
     }
 
@@ -59,7 +59,7 @@ impl Entity {
         if self.fields.totals().nested == 0 {
             return BTreeSet::new();
         }
-        self.fields_with_prefix(PATH_PREFIX.to_owned())
+        self.fields_with_prefix(PATH_PREFIX)
             .filter(|(key, field)| {
                 is_nested(key) && field.cells().any(|cell| content(cell).is_some())
             })
@@ -74,7 +74,7 @@ impl Entity {
         first: Option<&FieldKey>,
         count: usize,
     ) -> impl Iterator<Item = Path<'_>> + use<'_> {
-        let start = FieldKey::Attribute(PATH_PREFIX.to_owned());
+        let start = FieldKey::Attribute(PATH_PREFIX.into());
         self.fields
             .iter_from(first.unwrap_or(&start))
             .take(count)
@@ -91,7 +91,7 @@ impl Entity {
         &self,
         path: &Path<'_>,
     ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
-        self.fields_with_prefix(format!("{PATH_PREFIX}{path}"))
+        self.fields_with_prefix(&format!("{PATH_PREFIX}{path}"))
     }
 
     /// Returns the fields that have several cells. In a large entity, it visits few others.
@@ -106,7 +106,7 @@ impl Entity {
     /// Returns the markers of the offline edits that several nodes have applied. In a large entity,
     /// it visits few other fields, however many conflicts they have.
     pub fn duplicated_edit_markers(&self) -> impl Iterator<Item = &Field> {
-        let first = FieldKey::Attribute(EDIT_MARKER_PREFIX.to_owned());
+        let first = FieldKey::Attribute(EDIT_MARKER_PREFIX.into());
         let may_have_markers = |chunk: &Chunk| {
             let least = &chunk.first().0;
             least.is_edit_marker() || (*least <= first && first <= chunk.last().0)
@@ -165,7 +165,7 @@ impl Entity {
         let mut selection = Selection::new(None);
         selection
             .fields
-            .extend(self.fields_with_prefix(MAP_CREATION_PREFIX.to_owned()));
+            .extend(self.fields_with_prefix(MAP_CREATION_PREFIX));
         selection.add_paths(self, &paths);
         let mut buckets: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (key, field) in selection.fields {

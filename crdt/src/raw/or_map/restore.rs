@@ -46,7 +46,7 @@ impl OrMapWrite<'_> {
             self.time = time.min(now);
             if let Some(bytes) = bytes {
                 let content = if path.is_field() {
-                    Content::Value(generation, bytes)
+                    Content::Value(generation, bytes.into())
                 } else {
                     edited_value(generation, bytes)
                 };
@@ -110,6 +110,6 @@ fn edited_value(generation: Generation, bytes: Vec<u8>) -> Content {
         generation,
         creates_map: false,
         id: None,
-        bytes,
+        bytes: bytes.into(),
     }))
 }

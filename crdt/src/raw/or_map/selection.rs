@@ -72,7 +72,7 @@ impl<'a> Selection<'a> {
         for object in selected.keys() {
             for kind in ['-', '=', '{'] {
                 self.fields
-                    .extend(entity.fields_with_prefix(format!("{PATH_PREFIX}{object}{kind}")));
+                    .extend(entity.fields_with_prefix(&format!("{PATH_PREFIX}{object}{kind}")));
             }
         }
         selected

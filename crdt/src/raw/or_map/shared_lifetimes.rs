@@ -47,7 +47,7 @@ impl GenerationId {
     /// Returns a value that belongs to this generation. [`SharedLifetimes`] has its deadline.
     #[must_use]
     pub fn value(self, bytes: Vec<u8>) -> Value {
-        Content::Value(self.without_deadline(), bytes).into()
+        Content::Value(self.without_deadline(), bytes.into()).into()
     }
 
     const fn without_deadline(self) -> Generation {
@@ -222,5 +222,5 @@ impl SharedLifetimes {
 }
 
 fn flag(name: &str) -> FieldKey {
-    FieldKey::Attribute(name.to_owned())
+    FieldKey::Attribute(name.into())
 }

@@ -194,7 +194,7 @@ impl<'a> OrMapView<'a> {
         entity: &'a Entity,
     ) -> impl Iterator<Item = (&'a FieldKey, &'a Field)> {
         let lifetimes = entity.fields.get(&lifetimes_key());
-        entity.fields_with_prefix("-".to_owned()).chain(lifetimes)
+        entity.fields_with_prefix("-").chain(lifetimes)
     }
 
     /// Creates a view of some fields of `entity`, which are sorted by key.
@@ -204,7 +204,7 @@ impl<'a> OrMapView<'a> {
     ) -> Self {
         let mut map = Self {
             entity,
-            entries: Vec::new(),
+            entries: Vec::with_capacity(fields.size_hint().0),
             creations: Vec::new(),
             masks: BTreeMap::new(),
             cancelled: Vec::new(),

@@ -190,7 +190,7 @@ impl<'a> OrMapWrite<'a> {
     pub fn set_register(&mut self, value: Option<(Vec<u8>, Deadline)>) -> Option<&'a Cell> {
         self.cancel_increments(None);
         let value = value.map_or(Value::Tombstone, |(bytes, deadline)| {
-            Content::Value(self.new_generation(deadline), bytes).into()
+            Content::Value(self.new_generation(deadline), bytes.into()).into()
         });
         let key = register_key();
         let nothing = CausalContext::default();
@@ -302,7 +302,7 @@ impl<'a> OrMapWrite<'a> {
 
     /// Adds a tombstone that cancels nothing, so that the write happens even if it changes no data.
     pub fn touch(&mut self) -> &mut Self {
-        self.replace(FieldKey::Attribute(String::new()), Value::Tombstone);
+        self.replace(FieldKey::Attribute("".into()), Value::Tombstone);
         self
     }
 
@@ -331,9 +331,14 @@ impl<'a> OrMapWrite<'a> {
             }
         }
         let mut cells = core::mem::take(&mut self.cells);
-        cells.reverse();
         cells.sort_by(|one, other| one.field.cmp(&other.field));
-        cells.dedup_by(|one, other| one.field == other.field);
+        cells.dedup_by(|later, retained| {
+            let replaces = later.field == retained.field;
+            if replaces {
+                core::mem::swap(later, retained);
+            }
+            replaces
+        });
         cells
     }
 

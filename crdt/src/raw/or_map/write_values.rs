@@ -29,6 +29,7 @@ impl<'a> OrMapWrite<'a> {
         let unobserved = entries.iter().filter(|entry| !is_observed(entry));
         let staying: Vec<_> = unobserved.take(MAX_CONFLICTS).copied().collect();
         let creates_map = !self.is_edit && path.is_field();
+        let bytes = bytes.into();
         let content = match self.edit_id.map(ValueId::Edit) {
             None if creates_map => Content::Value(generation, bytes),
             id => Content::TaggedValue(Box::new(TaggedValue {

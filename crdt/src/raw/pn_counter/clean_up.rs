@@ -104,5 +104,5 @@ impl PnCounterView<'_> {
 }
 
 fn deadline_key() -> FieldKey {
-    FieldKey::Attribute("deadline".to_owned())
+    FieldKey::Attribute("deadline".into())
 }

@@ -135,5 +135,5 @@ impl<'a> PnCounterView<'a> {
 }
 
 pub(super) fn corrections_key() -> FieldKey {
-    FieldKey::Attribute("corrections".to_owned())
+    FieldKey::Attribute("corrections".into())
 }

@@ -116,5 +116,5 @@ pub(super) fn eviction_cell(edit: &Edit<'_>, store: Uuid, by: Uuid, value: Vec<u
 }
 
 pub(super) fn evicted(store: Uuid, by: Uuid, mark: u64) -> FieldKey {
-    FieldKey::Register(format!("{EVICTION_PREFIX}{store}/{by}/{mark:016x}"))
+    FieldKey::Register(format!("{EVICTION_PREFIX}{store}/{by}/{mark:016x}").into())
 }

@@ -136,7 +136,7 @@ impl Member {
 }
 
 pub(super) fn field() -> FieldKey {
-    FieldKey::Register(FIELD.to_owned())
+    FieldKey::Register(FIELD.into())
 }
 
 pub(super) fn bytes_of(entity: &Entity) -> Option<&Vec<u8>> {

@@ -168,7 +168,7 @@ impl<T: Serialize + DeserializeOwned> Authenticated<T> {
 }
 
 pub(super) fn cutoff_field(unix_ms: u64) -> FieldKey {
-    FieldKey::Register(format!("{CUTOFF_PREFIX}{unix_ms}"))
+    FieldKey::Register(format!("{CUTOFF_PREFIX}{unix_ms}").into())
 }
 
 /// Returns the times at which hubs have revoked the invitation in `entity`.

@@ -4,9 +4,10 @@ use std::{io, time::Duration};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::CommitRecord;
+use grapevine_model::{CommitRecord, cell_codec::messages};
 use grapevine_sync::{MAX_FRAME_BYTES, Message};
 use grapevine_util::codec::{self, CodecError};
+use serde::Serialize;
 
 /// The size of the length at the start of a frame.
 pub const LENGTH_BYTES: usize = 4;
@@ -43,6 +44,10 @@ pub enum FrameError {
     Io(#[from] io::Error),
 }
 
+/// The last field of a [`Message::Push`].
+#[derive(Serialize)]
+struct Records<'a>(#[serde(with = "messages::records")] &'a [&'a CommitRecord]);
+
 /// An encoded message with its length. A clone shares the bytes, so one encoding serves many peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame(Bytes);
@@ -66,9 +71,9 @@ impl Frame {
             records: Vec::new(),
         };
         codec::encode_into(&empty, &mut bytes)?;
-        // The last byte is the empty list. The real list replaces it.
-        bytes.pop();
-        codec::encode_into(&records, &mut bytes)?;
+        // The real list replaces the empty one.
+        bytes.truncate(bytes.len() - codec::encoded_len(&Records(&[]))?);
+        codec::encode_into(&Records(records), &mut bytes)?;
         Self::with_length(bytes)
     }
 

@@ -12,6 +12,7 @@ use grapevine_model::{
     map::{self, Map, MapConflicts, Patch},
 };
 use grapevine_store::Snapshot;
+use serde_json::Map as Object;
 use uuid::Uuid;
 
 use super::{
@@ -27,7 +28,7 @@ use crate::{
     offline::parse::{INCREMENT, not_mergeable},
     raw_change,
     write::{
-        grammar::{amount, read_object, required, take_by, take_lifetime, take_patch, unknown},
+        grammar::{amount, read_object, required, take_by, take_lifetime, unknown},
         writer::map_edit,
     },
 };
@@ -179,7 +180,10 @@ fn parse_write(body: &mut WriteBody, now_ms: u64) -> Result<(EntityId, MapComman
             returns: ReturnPreference::default(),
         },
         "patch" => MapCommand::Patch {
-            patch: take_patch(body)?,
+            patch: body
+                .patch
+                .take()
+                .map_or_else(|| Ok(Object::new()), read_object)?,
             lifetime: take_lifetime(now_ms, body)?,
             returns: ReturnPreference::default(),
         },

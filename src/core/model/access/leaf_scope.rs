@@ -118,7 +118,7 @@ impl LeafScope {
             }
         };
         let cell = |version: u64, value| {
-            let field = FieldKey::Register(format!("{VERSION_PREFIX}{version}"));
+            let field = FieldKey::Register(format!("{VERSION_PREFIX}{version}").into());
             register_cell(field, value, dot, time)
         };
         versions(entity)
@@ -132,7 +132,7 @@ impl LeafScope {
     pub fn add(prefix: &str, dot: Dot, time: Timestamp) -> FieldCell {
         let name = format!("{ADDITION_PREFIX}{:032x}", short_hash(prefix.as_bytes()));
         register_cell(
-            FieldKey::Register(name),
+            FieldKey::Register(name.into()),
             Value::Bytes(prefix.into()),
             dot,
             time,

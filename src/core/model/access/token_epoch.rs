@@ -40,19 +40,20 @@ impl AccessTokenEpoch {
     /// unpredictable.
     #[must_use]
     pub fn begin(entity: &Entity, random: u128, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
-        let cell = |name, value| register_cell(FieldKey::Register(name), value, dot, time);
-        let ended = registers(entity).map(|name| cell(name.clone(), Value::Tombstone));
-        let new = cell(format!("{random:032x}"), Value::Bytes(Vec::new()));
+        let cell =
+            |name: &str, value| register_cell(FieldKey::Register(name.into()), value, dot, time);
+        let ended = registers(entity).map(|name| cell(name, Value::Tombstone));
+        let new = cell(&format!("{random:032x}"), Value::Bytes(Vec::new()));
         ended.chain([new]).collect()
     }
 }
 
-fn registers(entity: &Entity) -> impl Iterator<Item = &String> {
+fn registers(entity: &Entity) -> impl Iterator<Item = &str> {
     entity.fields().filter_map(|(key, field)| {
         let FieldKey::Register(name) = key else {
             return None;
         };
-        field.winner().bytes().map(|_| name)
+        field.winner().bytes().map(|_| name.as_str())
     })
 }
 

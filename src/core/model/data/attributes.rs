@@ -47,7 +47,7 @@ pub fn difference(entity: &Entity, target: &Attributes, dot: Dot, time: Timestam
     let removed = entity.removed();
     let mut set = Vec::new();
     for (name, value) in target {
-        let field = entity.field(&FieldKey::Attribute(name.clone()));
+        let field = entity.field(&FieldKey::Attribute(name.into()));
         let same = field
             .map(Field::winner)
             .filter(|winner| winner.bytes() == Some(value));

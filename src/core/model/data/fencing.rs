@@ -125,7 +125,8 @@ impl UnbindRules {
             lease.map(|lease| format!("{LEASE}{lease}")),
         ];
         let value = Value::Bytes(epoch.to_be_bytes().into());
-        let cell = |name| register_cell(FieldKey::Register(name), value.clone(), dot, time);
+        let cell =
+            |name: String| register_cell(FieldKey::Register(name.into()), value.clone(), dot, time);
         names.into_iter().flatten().map(cell).collect()
     }
 

@@ -7,7 +7,7 @@
 //! tombstone with the time of the write. A late edit can name the file again, so the file must not
 //! be deleted at once.
 
-use std::collections::BTreeSet;
+use std::{cell::LazyCell, collections::BTreeSet};
 
 use grapevine_crdt::raw::{
     Cell, Dot, Entity, FieldCell, FieldKey, LazyOrMap, LwwMapView, OrMapView, Timestamp,
@@ -96,9 +96,12 @@ pub fn release_marks(map: &Entity, cells: &Mutation, dot: Dot, time: Timestamp) 
         windows.any(|bytes| bytes == SEPARATOR.as_bytes())
     };
     // Few writes replace the key of a file, and only these need to decode values.
+    // A mask can remove such a key from any value above it. A large map is not searched for one.
+    let may_mask_file =
+        LazyCell::new(|| map.is_large() || map.cells().any(|(_, cell)| may_name_file(cell)));
     let keys = cells.iter().map(|cell| &cell.field);
     let paths: Vec<_> = keys
-        .filter(|key| key.is_mask() || map.cells_of(key).any(may_name_file))
+        .filter(|key| (key.is_mask() && *may_mask_file) || map.cells_of(key).any(may_name_file))
         .filter_map(FieldKey::map_path)
         .collect();
     if paths.is_empty() {

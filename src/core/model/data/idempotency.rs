@@ -267,7 +267,7 @@ impl IdempotencyRecord {
 
     /// Returns the field in which the write `dot` stores its record.
     pub(crate) fn field(dot: Dot) -> FieldKey {
-        FieldKey::Register(format!("{}{}", Origin::from(dot.replica), dot.seq.get()))
+        FieldKey::Register(format!("{}{}", Origin::from(dot.replica), dot.seq.get()).into())
     }
 }
 

@@ -44,7 +44,7 @@ impl Register {
     }
 
     pub(crate) fn key(&self) -> FieldKey {
-        FieldKey::Register(self.name.to_owned())
+        FieldKey::Register(self.name.into())
     }
 }
 

@@ -146,7 +146,7 @@ impl Member {
             Some(text.as_bytes().to_vec())
         } else {
             rest.strip_prefix(HASH)?;
-            let mut cells = entity.cells_of(&FieldKey::Attribute(MEMBER.to_owned()));
+            let mut cells = entity.cells_of(&FieldKey::Attribute(MEMBER.into()));
             cells.find_map(|cell| cell.bytes()).map(<[u8]>::to_vec)
         };
         Some(Self {
@@ -188,7 +188,7 @@ pub fn add(
     dot: Dot,
     time: Timestamp,
 ) -> Vec<FieldCell> {
-    let field = FieldKey::Attribute(MEMBER.to_owned());
+    let field = FieldKey::Attribute(MEMBER.into());
     let seen = entity.seen(&field);
     let value = GenerationId::new(dot, time).value(stored(set, member));
     vec![FieldCell::new(field, Rank::at(time), dot, seen, value)]
@@ -229,7 +229,7 @@ pub fn remove_ended(
     has_ended: impl Fn(GenerationId) -> bool,
     dot: Dot,
 ) -> Vec<FieldCell> {
-    let field = FieldKey::Attribute(MEMBER.to_owned());
+    let field = FieldKey::Attribute(MEMBER.into());
     let Some(stored) = entity.field(&field) else {
         return Vec::new();
     };

@@ -131,7 +131,7 @@ fn replacing(field: &Field, stale: &[Dot]) -> Option<CausalContext> {
 
 /// Returns the writes that have only cancelled stale duplicates of a contact.
 pub(super) fn cancellations(entity: &Entity) -> Vec<Dot> {
-    let field = entity.field(&FieldKey::Attribute(CANCELLATIONS.to_owned()));
+    let field = entity.field(&FieldKey::Attribute(CANCELLATIONS.into()));
     field.into_iter().flat_map(dots).collect()
 }
 
@@ -181,7 +181,7 @@ fn cancel_stale(collection: Collection, entity: &Entity, dot: Dot) -> Vec<FieldC
             cells.extend(LwwMapView::new(entity).remove(dot));
         }
         if !cells.is_empty() {
-            let key = FieldKey::Attribute(CANCELLATIONS.to_owned());
+            let key = FieldKey::Attribute(CANCELLATIONS.into());
             cells.push(marker(key, dot, CausalContext::default()));
         }
     }

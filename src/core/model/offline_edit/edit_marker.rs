@@ -31,5 +31,5 @@ pub fn has_edit_marker(entity: &Entity, dot: Dot) -> bool {
 }
 
 pub(super) fn find<'a>(entity: &'a Entity, name: &str) -> Option<&'a Field> {
-    entity.field(&FieldKey::Attribute(name.to_owned()))
+    entity.field(&FieldKey::Attribute(name.into()))
 }

@@ -26,7 +26,7 @@ pub(super) fn version_after(
 ) -> EntityVersion {
     let hidden = edit.version.hidden.clone();
     let mut observation = edit.observation(own);
-    let register = after.field(&FieldKey::Register("value".to_owned()));
+    let register = after.field(&FieldKey::Register("value".into()));
     if matches!(outcome, EditOutcome::Lost(_)) && after.is_visible() {
         // The result tells the client which value the register has.
         observation.extend(register.map(|field| field.winner().dot));

@@ -78,20 +78,24 @@ struct EncodedId {
 
 impl From<EncodedId> for EntityId {
     fn from(EncodedId { collection, key }: EncodedId) -> Self {
-        Self {
-            partition: partition_of(collection, &key),
-            collection,
-            key,
-        }
+        Self::unchecked(collection, key)
     }
 }
 
 impl EntityId {
     /// Names the entity `key` of `collection`.
     pub fn new(collection: Collection, key: impl Into<String>) -> Result<Self, InvalidKey> {
-        let key = key.into();
-        let id = Self::from(EncodedId { collection, key });
+        let id = Self::unchecked(collection, key.into());
         id.check().map(|()| id)
+    }
+
+    /// Like [`Self::new`], for a decoder. Its caller runs [`Self::check`].
+    pub(crate) fn unchecked(collection: Collection, key: String) -> Self {
+        Self {
+            partition: partition_of(collection, &key),
+            collection,
+            key,
+        }
     }
 
     /// Names an entity whose `partition` is known.

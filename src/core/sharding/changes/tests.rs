@@ -40,7 +40,7 @@ impl Replica {
     }
 
     async fn write(&self, key: &str, field: &str, value: Value) {
-        let field = FieldKey::Register(field.to_owned());
+        let field = FieldKey::Register(field.into());
         let put = |edit: Edit<'_>| {
             Ok::<_, Infallible>((vec![register_cell(field, value, edit.dot, edit.time)], ()))
         };

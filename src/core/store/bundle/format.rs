@@ -11,7 +11,9 @@ use std::{
 };
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
-use grapevine_model::{EntityCells, EntityId, Frontier, Invalid, PartitionId, PartitionSet};
+use grapevine_model::{
+    EntityCells, EntityId, Frontier, Invalid, PartitionId, PartitionSet, cell_codec::messages,
+};
 use grapevine_secret::Fingerprint;
 use grapevine_util::{
     advice,
@@ -28,8 +30,8 @@ pub(super) const MAGIC: &[u8; 8] = b"GVBUNDLE";
 /// The version of the format.
 pub(crate) const BUNDLE_VERSION: u8 = 13;
 
-/// The version of 0.5.0 to 0.7.0. The later ones only add: masks that erase in 12, and the last
-/// deadline of a counter in 13.
+/// The version of 0.5.0 to 0.7.0. The later ones only add: masks that erase in 12, and in 13
+/// the last deadline of a counter, and pages whose cells share their stamps.
 const OLDEST_VERSION: u8 = 11;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
@@ -64,13 +66,15 @@ pub struct BundleHeader {
 pub(super) enum Section {
     Header(BundleHeader),
     Partition(PartitionHead),
-    Page(Vec<EntityCells>),
+    /// A page up to version 12, in the plain encoding.
+    PlainPage(Vec<EntityCells>),
     End {
         partitions: u64,
         entities: u64,
     },
     /// The pages of this partition lack an entity, because it is damaged in the store.
     Omitted(EntityId),
+    Page(#[serde(with = "messages::entities")] Vec<EntityCells>),
 }
 
 /// The reason why a bundle cannot be written or imported. Unless a variant says otherwise, nothing
@@ -435,7 +439,8 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = "475642554e444c450d000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c7565031007070707070707070707070707070707010001017800000003030101b08bd4892882fe9253aa7caa779dd8b5f498762398d20f6bdb9d23cc3b0ecc51";
+    const GOLDEN: &str = "475642554e444c450d000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002405220103000161021676616c75651900070707070707070707070707070707070106017800000003030101b5c9b39021e631c63ab3e5d4e5326f5d9640e9dbaf997edff0732454a09fb0b0";
+    const GOLDEN_12: &str = "475642554e444c450c000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c75650310070707070707070707070707070707070100010178000000030301015008287eea60c6501b4ae9acb9e11e15ae1d81a34d77db0240091c7a65dcd811";
 
     fn sections() -> Vec<Section> {
         let replica = ReplicaId::from_bytes([7; 16]);
@@ -453,7 +458,7 @@ mod tests {
             seen: CausalContext::default(),
             value: Value::Bytes(b"x".to_vec()),
         };
-        let field = FieldKey::Register("value".to_owned());
+        let field = FieldKey::Register("value".into());
         let cells = vec![FieldCell { field, cell }];
         vec![
             Section::Partition(head),
@@ -510,6 +515,18 @@ mod tests {
         });
         assert_eq!(hex, GOLDEN);
         assert_eq!(read(&bytes).expect("the bundle is valid"), sections());
+    }
+
+    #[test]
+    fn a_page_of_an_earlier_version_has_the_same_cells() -> Result<(), Box<dyn std::error::Error>> {
+        let byte = |start| u8::from_str_radix(&GOLDEN_12[start..start + 2], 16);
+        let bytes = (0..GOLDEN_12.len()).step_by(2).map(byte);
+        let mut expected = sections();
+        if let Section::Page(entities) = &expected[1] {
+            expected[1] = Section::PlainPage(entities.clone());
+        }
+        assert_eq!(read(&bytes.collect::<Result<Vec<_>, _>>()?)?, expected);
+        Ok(())
     }
 
     #[test]

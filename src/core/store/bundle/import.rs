@@ -292,7 +292,7 @@ fn walk(
                 imported.partitions += 1;
                 visit(Piece::Partition(head))?;
             }
-            Section::Page(entities) => {
+            Section::Page(entities) | Section::PlainPage(entities) => {
                 let head = current.as_ref();
                 let head = head.ok_or_else(|| damaged("a page belongs to no partition"))?;
                 check_page(head, &entities)?;

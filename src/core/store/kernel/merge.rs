@@ -14,7 +14,7 @@ use super::{
     replace::{PreviousRows, difference},
 };
 use crate::{
-    Rows, StoreError, StoredEntity, Table, files::space::SpaceLevel, large_entity::FieldChange,
+    Rows, StoreError, StoredEntity, Table, entity_row::FieldChange, files::space::SpaceLevel,
     row_format, rows::try_scan,
 };
 
@@ -331,17 +331,18 @@ fn other_version<'e>(entity: &'e Entity, incoming: &FieldCell) -> Option<&'e Cel
     stored.find(|stored| stored.dot == incoming.cell.dot && **stored != incoming.cell)
 }
 
-/// Returns the dots that a merge of `cells` can add to a large entity, or remove from it.
+/// Returns the dots that a merge of `cells` can add to an entity, or remove from it.
 ///
 /// Each dot has a row in [`Table::Log`], the index from dots to entities. With this list, the merge
-/// checks only these rows. `None` means that it must compare all dots: the entity is small, or the
-/// merge can change any field.
+/// checks only these rows. `None` means that it must compare all dots: the merge can change any
+/// field, or it changes so many that two passes over them would cost more than one over all.
 fn affected_dots<'c>(
     entity: &Entity,
     fence: Option<&Fence>,
-    cells: impl Iterator<Item = &'c FieldCell>,
+    cells: impl Iterator<Item = &'c FieldCell> + Clone,
 ) -> Option<Vec<Dot>> {
-    if !entity.is_large() || fence != entity.fence() {
+    let changes_few = entity.is_large() || 2 * cells.clone().count() < entity.field_count();
+    if !changes_few || fence != entity.fence() {
         return None;
     }
     let mut dots = BTreeSet::new();

@@ -13,11 +13,8 @@ use grapevine_model::{
 
 use super::WriteBatch;
 use crate::{
-    RowValue, Rows, StoreError, StoredEntity, Table,
-    entity_row::hash_and_encode,
-    field_index::stored_index::add_entries,
-    large_entity::{FieldChange, LargeEntity},
-    read_entity, row_format,
+    RowValue, Rows, StoreError, StoredEntity, Table, entity_row::FieldChange,
+    field_index::stored_index::add_entries, large_entity::LargeEntity, read_entity, row_format,
 };
 
 /// A debug build merges and encodes a row again to check it, up to this size. With a longer row,
@@ -41,7 +38,7 @@ pub(super) struct PreviousRows {
     pub(super) generations: Generations,
     pub(super) copied_bytes: usize,
     pub(super) usage: Usage,
-    /// The only fields of a large entity that change, if they are known.
+    /// The only fields that change, if they are known.
     pub(super) change: Option<FieldChange>,
 }
 
@@ -167,24 +164,21 @@ impl WriteBatch<'_> {
             self.put(Table::Conflicts, key.clone(), row);
         }
         self.update_index(id, &old.found_by, entity);
-        let (hash, row_bytes, row) = if entity.is_large() {
-            let large = LargeEntity::new(id, entity, old.copied_bytes, old.change.as_ref())?;
-            (
-                large.stored.hash,
-                large.stored.row_bytes,
-                RowValue::Large(large.into()),
-            )
-        } else {
-            let (hash, row) = hash_and_encode(id, entity)?;
-            (hash, row_format::plain_length(&row), RowValue::Bytes(row))
-        };
-        if row_bytes <= MAX_ASSERTED_BYTES {
-            debug_assert_eq!(hash, row_format::entity_hash(id, entity)?);
-            debug_assert_eq!(
-                row.clone().into_bytes(),
-                row_format::encode_entity(hash, entity)?
-            );
+        let change = old.change.as_ref();
+        let change = change.filter(|change| change.keeps_other_hashes(entity));
+        let (stored, work_bytes) = StoredEntity::new(id, entity, change)?;
+        let StoredEntity {
+            hash, row_bytes, ..
+        } = stored;
+        if cfg!(debug_assertions) && change.is_some() && row_bytes <= MAX_ASSERTED_BYTES {
+            let (whole, _) = StoredEntity::new(id, entity, None)?;
+            assert_eq!((hash, row_bytes), (whole.hash, whole.row_bytes));
         }
+        let row = if entity.is_large() {
+            RowValue::Large(LargeEntity::new(stored, work_bytes, old.copied_bytes, change).into())
+        } else {
+            RowValue::Bytes(stored.encode()?)
+        };
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
         self.count(partition, state, id, old, (hash, entity))?;
         if self.usage.is_some() {
@@ -254,13 +248,14 @@ impl WriteBatch<'_> {
         rows
     }
 
-    /// Returns [`has_conflicts`] of a stored entity. For a large map, the index is faster.
+    /// Returns [`has_conflicts`] of a stored entity. The index is faster than a search for hidden
+    /// edits.
     pub(super) fn has_stored_conflicts(
         &self,
         id: &EntityId,
         entity: &Entity,
     ) -> Result<bool, StoreError> {
-        if entity.is_large() && entity.may_hide_edits() {
+        if entity.may_hide_edits() {
             let key = row_format::entity_key(id.partition(), id);
             return Ok(self.get(Table::Conflicts, &key)?.is_some());
         }

@@ -187,7 +187,7 @@ mod tests {
 
     fn cell(dot: Dot, rank: u64, seen: &[Dot], value: Value) -> FieldCell {
         FieldCell {
-            field: FieldKey::Attribute("note".to_owned()),
+            field: FieldKey::Attribute("note".into()),
             cell: Cell {
                 rank: Rank::new(rank),
                 dot,

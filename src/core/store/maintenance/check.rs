@@ -18,8 +18,8 @@ use grapevine_model::{
 };
 
 use crate::{
-    IndexCatalog, RowRange, Rows, State, StoreError, Table, field_index::stored_index::add_entries,
-    row_format, rows::try_scan,
+    IndexCatalog, RowRange, Rows, State, StoreError, StoredEntity, Table,
+    field_index::stored_index::add_entries, row_format, rows::try_scan,
 };
 
 /// An error in a store.
@@ -111,9 +111,11 @@ fn check_entity(
         }
     };
     row_format::count_in(&mut sums.sizes, &id, &stored);
-    let hash = row_format::entity_hash(&id, &stored.entity)?;
-    if stored.hash != hash {
+    let (computed, _) = StoredEntity::new(&id, &stored.entity, None)?;
+    if stored.hash != computed.hash {
         find(format!("the cells of {id} do not match its hash"));
+    } else if stored.row_bytes != computed.row_bytes {
+        find(format!("the cells of {id} do not match its length"));
     }
     let recorded = state.partition(partition);
     for dot in stored.entity.dots() {

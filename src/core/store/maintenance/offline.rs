@@ -229,7 +229,7 @@ pub fn compact(
     let before = size()?;
     let (mark, state) = flush_log(&opener, &mut files)?;
     files.wal.clear()?;
-    compress_rows(&files.data, &state, mark)?;
+    convert_rows(&files.data, &state, mark)?;
     files.data.compact()?;
     drop(files);
     Ok(CompactionStats {
@@ -238,9 +238,9 @@ pub fn compact(
     })
 }
 
-/// Compresses the rows of entities that 0.5.0 has written. They mean the same in both forms, so a
-/// crash between two transactions does no harm.
-fn compress_rows(data: &Data, state: &State, mark: Mark) -> Result<(), StoreError> {
+/// Converts the rows of entities that earlier releases have written, if that shortens them. They
+/// mean the same in both forms, so a crash between two transactions does no harm.
+fn convert_rows(data: &Data, state: &State, mark: Mark) -> Result<(), StoreError> {
     for partition in state.present().iter() {
         let mut shorter = Vec::new();
         let snapshot = view(data, State::default(), mark)?;
@@ -249,8 +249,7 @@ fn compress_rows(data: &Data, state: &State, mark: Mark) -> Result<(), StoreErro
             &snapshot,
             Table::Entities.range(&from, &to),
             &mut |key, row| {
-                let stored = row_format::decode_entity(row)?;
-                let encoded = row_format::encode_entity(stored.hash, &stored.entity)?;
+                let encoded = row_format::decode_entity(row)?.encode()?;
                 if encoded.len() < row.len() {
                     let value = RowValue::Bytes(encoded);
                     shorter.push(((Table::Entities, key.to_vec()), Some(value)));

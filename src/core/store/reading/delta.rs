@@ -11,7 +11,10 @@
 //! Counters come after the idempotency records. So wherever a transfer ends, the receiver has the
 //! record of each count that it has stored. Bulk data comes last.
 
-use std::{collections::BTreeSet, mem::discriminant, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow::{self, Break, Continue},
+};
 
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, VersionVector};
 use grapevine_model::{
@@ -20,13 +23,19 @@ use grapevine_model::{
 };
 
 use crate::{
-    MAX_MERGED_BYTES, Rows, StoreError, Table, require_intact,
+    MAX_MERGED_BYTES, Rows, StoreError, Table, break_if, require_intact,
     row_format::{self, parse_log_key, parse_log_value},
     rows::require,
 };
 
 /// Maximum number of obsolete records that one page leaves out. It bounds the time of a response.
 const MAX_OMITTED_RECORDS: usize = 250_000;
+
+/// The number of variants of [`Cursor`].
+const PHASES: usize = 4;
+
+/// Breaks with the cursor of the next page.
+type PageEnd = ControlFlow<Option<Cursor>>;
 
 /// The limits of one page. An entity is never split, so a page may exceed them by one entity.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +105,7 @@ pub fn visit_changed(
         if id.collection() == collection {
             visit(id);
         }
-        ControlFlow::Continue(())
+        Continue(())
     })
 }
 
@@ -161,47 +170,50 @@ impl<'a> UncoveredLog<'a> {
             frontier: None,
         };
         let mut sent = BTreeSet::new();
-        let mut sent_before = BTreeSet::new();
+        // The rows come replica by replica, so only the last replica of an entity matters.
+        let mut sent_before = BTreeMap::new();
         let mut bytes = 0;
         let mut omitted = 0;
         let mut position = cursor;
-        while let Some((dot, id)) = self.next(rows, &mut position, &sent)? {
+        let end = self.scan_in_phases(rows, cursor, &mut |dot, id| {
             let before = position.replace(Cursor::at(&id, dot));
             let bulk = Some(Cursor::Bulk(None));
             if separates_bulk && cursor < bulk && position > bulk {
-                page.next = bulk;
-                return Ok(page);
+                return Ok(Break(bulk));
             }
-            if sent_before.contains(&(dot.replica, id.clone())) {
-                continue;
+            if sent.contains(&id) || sent_before.get(&id) == Some(&dot.replica) {
+                return Ok(Continue(()));
             }
             if page.entities.len() >= budget.entities || bytes >= budget.bytes {
-                return Ok(end_full_page(page, before));
+                return Ok(Break(before));
             }
             let key = row_format::entity_key(partition, &id);
             let Some(mut stored) = rows.stored_entity(&key)? else {
-                continue;
+                return Ok(Continue(()));
             };
             if let Some(scope) = self.scope {
                 match scope.project(&id, stored.entity) {
                     Some(entity) if entity.has_dot(dot) => stored.entity = entity,
-                    Some(_) | None => continue,
+                    Some(_) | None => return Ok(Continue(())),
                 }
             }
             if !page.entities.is_empty() && bytes + stored.row_bytes > budget.bytes {
-                return Ok(end_full_page(page, before));
+                return Ok(Break(before));
             }
             if omitted < MAX_OMITTED_RECORDS
                 && obsolete.is_some_and(|obsolete| obsolete.contains(&id, &stored.entity))
             {
                 omitted += 1;
-                continue;
+                return Ok(Continue(()));
             }
+            let is_earlier = |other: Dot| other.replica == dot.replica && other.seq < dot.seq;
             let dots = stored.entity.cells().map(|(_, cell)| cell.dot);
-            let mut dots = dots.filter(|dot| !base.covers(*dot));
-            if dots.any(|other| other.replica == dot.replica && other.seq < dot.seq) {
-                sent_before.insert((dot.replica, id));
-                continue;
+            if dots
+                .filter(|other| is_earlier(*other))
+                .any(|other| !base.covers(other))
+            {
+                sent_before.insert(id, dot.replica);
+                return Ok(Continue(()));
             }
             // Each page that reaches another replica of this entity sends it again. So a long one
             // makes room for as many other bytes, or a map of 500 starts could go out 500 times.
@@ -209,9 +221,16 @@ impl<'a> UncoveredLog<'a> {
                 budget.bytes = budget.bytes.max(MAX_MERGED_BYTES.min(2 * stored.row_bytes));
             }
             bytes += stored.row_bytes;
-            page.entities
-                .push(EntityCells::delta(id.clone(), &stored.entity, base));
-            sent.insert(id);
+            sent.insert(id.clone());
+            page.entities.push(EntityCells {
+                id,
+                fence: stored.entity.fence().cloned(),
+                cells: stored.entity.into_delta(base),
+            });
+            Ok(Continue(()))
+        })?;
+        if let Break(next) = end {
+            return Ok(end_page(page, next));
         }
         match self.require_intact(rows, &|id| self.is_in_scope(id)) {
             Ok(()) => page.frontier = Some(Frontier::clone(&state.frontier)),
@@ -234,39 +253,37 @@ impl<'a> UncoveredLog<'a> {
         require_intact(rows, |id| lost.contains(id) && filter(id))
     }
 
-    /// Returns the first row after `position`, in the order of a delta. It moves `position` past
-    /// the rows of `sent` entities in one scan, because an old map has very many.
-    fn next(
+    /// Visits the rows in the scope that follow `cursor`, in the order of a delta.
+    fn scan_in_phases(
         &self,
         rows: &dyn Rows,
-        position: &mut Option<Cursor>,
-        sent: &BTreeSet<EntityId>,
-    ) -> Result<Option<(Dot, EntityId)>, StoreError> {
-        let (after, next_phase) = match *position {
-            None => (None, Some(Cursor::Records(None))),
-            Some(Cursor::Data(dot)) => (Some(dot), Some(Cursor::Records(None))),
-            Some(Cursor::Records(dot)) => (dot, Some(Cursor::Counters(None))),
-            Some(Cursor::Counters(dot)) => (dot, Some(Cursor::Bulk(None))),
-            Some(Cursor::Bulk(dot)) => (dot, None),
-        };
-        let mut first = None;
-        self.scan(rows, after, &mut |dot, id| {
-            let phase = position.unwrap_or(Cursor::Data(dot));
-            if discriminant(&Cursor::at(&id, dot)) != discriminant(&phase) || !self.is_in_scope(&id)
-            {
-                return ControlFlow::Continue(());
+        cursor: Option<Cursor>,
+        visit: &mut dyn FnMut(Dot, EntityId) -> Result<PageEnd, StoreError>,
+    ) -> Result<PageEnd, StoreError> {
+        let (first, mut after) = cursor.map_or((0, None), phase_and_dot);
+        // Most logs have rows in only one phase. The first scan of all rows finds that out.
+        let mut has_rows = [true; PHASES];
+        for phase in first..PHASES {
+            if !has_rows[phase] {
+                continue;
             }
-            if sent.contains(&id) {
-                *position = Some(Cursor::at(&id, dot));
-                return ControlFlow::Continue(());
+            if after.is_none() {
+                has_rows = [false; PHASES];
             }
-            first = Some((dot, id));
-            ControlFlow::Break(())
-        })?;
-        if let (None, Some(phase)) = (&first, next_phase) {
-            return self.next(rows, &mut Some(phase), sent);
+            let mut result = Ok(Continue(()));
+            self.scan(rows, after.take(), &mut |dot, id| {
+                let (phase_of_row, _) = phase_and_dot(Cursor::at(&id, dot));
+                has_rows[phase_of_row] = true;
+                if phase_of_row == phase && self.is_in_scope(&id) {
+                    result = visit(dot, id);
+                }
+                break_if(!matches!(result, Ok(Continue(()))))
+            })?;
+            if let Break(next) = result? {
+                return Ok(Break(next));
+            }
         }
-        Ok(first)
+        Ok(Continue(()))
     }
 
     /// Visits the rows after `position`, until `visit` breaks.
@@ -287,7 +304,7 @@ impl<'a> UncoveredLog<'a> {
                     (Ok(dot), Ok(id)) => return visit(dot, id),
                     (Err(error), _) | (_, Err(error)) => result = Err(error),
                 }
-                ControlFlow::Break(())
+                Break(())
             })?;
         }
         result
@@ -302,9 +319,19 @@ impl<'a> UncoveredLog<'a> {
     }
 }
 
-/// Ends a page that is full at `position`. If it has data and ends among the records, these move to
+/// Returns the number of the phase of `cursor`, and the last dot that it has passed there.
+const fn phase_and_dot(cursor: Cursor) -> (usize, Option<Dot>) {
+    match cursor {
+        Cursor::Data(dot) => (0, Some(dot)),
+        Cursor::Records(dot) => (1, dot),
+        Cursor::Counters(dot) => (2, dot),
+        Cursor::Bulk(dot) => (3, dot),
+    }
+}
+
+/// Ends a page at `position`. If it has data and ends among the records, these move to
 /// the next page, because the receiver applies only whole pages.
-fn end_full_page(mut page: DeltaPage, position: Option<Cursor>) -> DeltaPage {
+fn end_page(mut page: DeltaPage, position: Option<Cursor>) -> DeltaPage {
     page.next = position;
     // Only idempotency records are deleted by each node on its own.
     let is_record =

@@ -16,7 +16,7 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Entity, FieldCell, FieldKey, Rank, Timestamp, Value,
 };
 use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId, map::has_conflicts};
-use grapevine_util::{clock::WallClock, codec};
+use grapevine_util::clock::WallClock;
 
 use super::hooks::STORE_HOOKS;
 use crate::{
@@ -83,7 +83,7 @@ pub(super) fn kv(key: &str) -> EntityId {
 /// Returns the cells that set a register to `value`.
 pub(super) fn register(edit: &Edit<'_>, value: &[u8]) -> Vec<FieldCell> {
     vec![FieldCell {
-        field: FieldKey::Register("value".to_owned()),
+        field: FieldKey::Register("value".into()),
         cell: Cell {
             rank: Rank::at(edit.time),
             dot: edit.dot,
@@ -108,7 +108,7 @@ pub(super) async fn put(
 
 pub(super) fn visible_value(entity: &Entity) -> Option<Vec<u8>> {
     entity
-        .field(&FieldKey::Register("value".to_owned()))
+        .field(&FieldKey::Register("value".into()))
         .and_then(|field| field.winner().bytes())
         .map(<[u8]>::to_vec)
 }
@@ -165,10 +165,9 @@ pub(super) fn apply_commit<T>(
         return result;
     }
     let (commit, changes) = write_batch.finish(1);
-    let logged = codec::encode(&commit).expect("the commit can be encoded");
-    let read: WalEntry = codec::decode(&logged).expect("the commit can be decoded");
-    let again = codec::encode(&read).expect("the commit can be encoded");
-    assert_eq!(again, logged);
+    let logged = encoded(&commit);
+    let read = WalEntry::decode(&logged).expect("the commit can be decoded");
+    assert_eq!(encoded(&read), logged);
     let mut again = WriteBatch::new(stored_rows, state.clone(), STORE_HOOKS);
     again.replay(read).expect("the commit can be replayed");
     let (_, repeated) = again.finish(1);
@@ -376,4 +375,13 @@ fn check_key_counts(stored_rows: &dyn Rows, state: &State) {
         let keys = crate::kernel::count_keys(stored_rows, id).expect("the rows are read");
         assert_eq!(partition.keys, keys, "keys of {id}");
     }
+}
+
+/// Returns the content of the record of `commit`.
+pub(super) fn encoded(commit: &WalEntry) -> Vec<u8> {
+    let mut record = Vec::new();
+    commit
+        .encode_into(&mut record)
+        .expect("the commit can be encoded");
+    record
 }

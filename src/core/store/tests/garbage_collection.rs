@@ -439,10 +439,10 @@ impl World {
 fn put(edit: &Edit<'_>, values: &BTreeMap<usize, u8>, value: u64) -> Vec<FieldCell> {
     let map = LwwMapView::new(edit.entity);
     let visible = edit.entity.is_visible();
-    let touched = FieldKey::Attribute("touched".to_owned());
+    let touched = FieldKey::Attribute("touched".into());
     let mut cells = Vec::new();
     for (index, name) in NAMES.iter().enumerate() {
-        let stored = edit.entity.field(&FieldKey::Attribute((*name).to_owned()));
+        let stored = edit.entity.field(&FieldKey::Attribute((*name).into()));
         match values.get(&index) {
             Some(chosen) if chosen % 3 > 0 || index == 0 => {
                 cells.extend(map.set(name, format!("n{value}").as_bytes(), edit.dot, edit.time));

@@ -5,12 +5,11 @@ use std::{collections::BTreeMap, path::Path};
 
 use grapevine_crdt::raw::{Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Frontier, Op, PartitionId};
-use grapevine_util::codec;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use tempfile::tempdir;
 
 use super::{
-    fixture::{TestResult, kv, open, options, register, until},
+    fixture::{TestResult, encoded, kv, open, options, register, until},
     hooks::STORE_HOOKS,
 };
 use crate::{
@@ -160,7 +159,7 @@ fn a_logged_operation_names_only_new_incarnations() -> TestResult {
     assert_eq!(stored.vector, more);
     assert_eq!(stored.frontier.vector, collected);
 
-    let bytes = codec::encoded_len(&commit)?;
+    let bytes = encoded(&commit).len();
     assert!(bytes < 100, "{bytes} bytes are in the write-ahead log");
     let mut write_batch = begin(&state);
     write_batch.replay(commit)?;

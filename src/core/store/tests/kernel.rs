@@ -250,7 +250,7 @@ fn cells(edit: &Edit<'_>, kind: Kind) -> Vec<FieldCell> {
     let counter = PnCounterView::new(edit.entity, 0);
     match kind {
         Kind::Register(value) => vec![FieldCell {
-            field: FieldKey::Register("r".to_owned()),
+            field: FieldKey::Register("r".into()),
             cell: Cell {
                 rank: Rank::at(edit.time),
                 dot: edit.dot,
@@ -422,7 +422,7 @@ fn a_failed_operation_changes_nothing() {
     )]);
     let other = ReplicaId::from_bytes([1; 16]);
     let cell = |seq: u64| FieldCell {
-        field: FieldKey::Register("r".to_owned()),
+        field: FieldKey::Register("r".into()),
         cell: Cell {
             rank: Rank::new(1),
             dot: Dot::new(other, grapevine_crdt::raw::Seq::new(seq)),

@@ -13,11 +13,13 @@ use grapevine_model::{
 use proptest::prelude::*;
 use tempfile::tempdir;
 
-use super::fixture::{TestResult, apply_commit, check_state, open, options};
+use super::{
+    fixture::{TestResult, apply_commit, check_state, open, options},
+    row_formats::plain_row,
+};
 use crate::{
-    DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, StoreError, WriteMode,
-    large_entity::{FieldChange, LargeEntity},
-    read_delta, row_format,
+    DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, StoreError, StoredEntity,
+    WriteMode, entity_row::FieldChange, read_delta, row_format,
 };
 
 const REPLICA: ReplicaId = ReplicaId::from_bytes([1; 16]);
@@ -112,8 +114,12 @@ fn the_largest_entity_that_a_merge_stores_can_be_read() {
     let dot = Dot::new(REPLICA, Seq::new(1));
     let cells = LwwMapView::new(&entity).set("a", &value, dot, Timestamp::ZERO);
     entity.merge_under(None, cells);
-    let row = row_format::encode_entity(0, &entity).expect("the entity can be encoded");
-    assert!(row_format::decode_entity(&row).is_ok_and(|read| read.entity == entity));
+    let stored = StoredEntity {
+        entity,
+        ..StoredEntity::default()
+    };
+    let row = stored.encode().expect("the entity can be encoded");
+    assert!(row_format::decode_entity(&row).is_ok_and(|read| read.entity == stored.entity));
 }
 
 fn shares_fields(one: &Entity, other: &Entity) -> bool {
@@ -198,7 +204,7 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
             .entity(&id)?
             .is_some_and(|again| shares_fields(&again, &old))
     );
-    let encoded = row_format::encode_entity(0, &old)?;
+    let encoded = plain_row(0, &old);
     // The log keeps the dot of a write until its last field is replaced.
     for (fields, value) in [
         (0..2, Some(&b"new"[..])),
@@ -211,10 +217,7 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
         check_state(&*snapshot, snapshot.state());
         assert!(snapshot.entity(&id)?.is_some_and(|new| new != old));
     }
-    assert_eq!(
-        row_format::encode_entity(0, &before.entity(&id)?.ok_or("no map")?)?,
-        encoded
-    );
+    assert_eq!(plain_row(0, &before.entity(&id)?.ok_or("no map")?), encoded);
     Ok(())
 }
 
@@ -307,11 +310,12 @@ proptest! {
                 entity.merge_under(None, cells);
             }
             let change = earlier.map(|before| FieldChange { erased: BTreeSet::new(), before, keys });
-            let large = LargeEntity::new(&id, &entity, 0, change.as_ref())?;
-            prop_assert_eq!(large.stored.hash, row_format::entity_hash(&id, &entity)?);
-            prop_assert_eq!(large.stored.row_bytes, row_format::plain_length(&large.to_row()));
-            prop_assert!(row_format::decode_entity(&large.to_row())?.entity == entity);
-            earlier = Some(large.stored);
+            let change = change.filter(|change| change.keeps_other_hashes(&entity));
+            let (stored, _) = StoredEntity::new(&id, &entity, change.as_ref())?;
+            prop_assert_eq!(stored.hash, crate::entity_hash(&id, &entity)?);
+            prop_assert_eq!(stored.row_bytes, plain_row(0, &entity).len());
+            prop_assert!(row_format::decode_entity(&stored.encode()?)?.entity == entity);
+            earlier = Some(stored);
         }
     }
 }

@@ -54,10 +54,8 @@ fn tamper(
     Ok(())
 }
 
-/// Changes the value in the last cell of a row. The byte after it is the number of conflicts.
-fn flip(row: &[u8]) -> Vec<u8> {
+fn flip(row: &[u8], offset: usize) -> Vec<u8> {
     let mut row = row.to_vec();
-    let offset = row.len() - 2;
     row[offset] ^= 1;
     row
 }
@@ -88,11 +86,17 @@ async fn damage_of_a_closed_store_is_reported() -> TestResult {
     let directory = tempdir()?;
     filled(directory.path()).await?.close().await;
     assert_eq!(findings(directory.path())?, [""; 0]);
-    let cases: [(&str, Change, &str); 6] = [
+    let cases: [(&str, Change, &str); 7] = [
+        // A row ends with the value of its last cell.
         (
             "entities_v1",
-            |row| Some(flip(row)),
+            |row| Some(flip(row, row.len() - 1)),
             "do not match its hash",
+        ),
+        (
+            "entities_v1",
+            |row| Some(flip(row, crate::entity_row::HEADER_BYTES)),
+            "do not match its length",
         ),
         ("entities_v1", |_| Some(vec![1]), "cannot be read"),
         ("entities_v1", |_| None, "belong to no stored data"),
@@ -275,7 +279,7 @@ async fn a_write_cannot_belong_to_two_entities() -> TestResult {
         .find(|id| id.partition() == partition)
         .ok_or("another key of the partition")?;
     let cell = |value: u8| grapevine_crdt::raw::FieldCell {
-        field: grapevine_crdt::raw::FieldKey::Register("value".to_owned()),
+        field: grapevine_crdt::raw::FieldKey::Register("value".into()),
         cell: grapevine_crdt::raw::Cell {
             rank: grapevine_crdt::raw::Rank::new(u64::MAX),
             dot: grapevine_crdt::raw::Dot::new(replica, Seq::new(1)),

@@ -15,7 +15,7 @@ async fn receive_second_write(store: &Store, first: Dot, key: &str) -> Result<()
     let (replica, upto) = (first.replica, Seq::new(2));
     let partition = kv(key).partition();
     let cell = FieldCell {
-        field: FieldKey::Register("value".to_owned()),
+        field: FieldKey::Register("value".into()),
         cell: Cell {
             rank: Rank::new(u64::MAX),
             dot: Dot::new(replica, upto),

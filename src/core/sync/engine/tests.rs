@@ -228,7 +228,7 @@ fn written(replica: ReplicaId, seq: u64) -> Vec<EntityCells> {
         seen: CausalContext::default(),
         value: Value::Bytes(vec![1]),
     };
-    let field = FieldKey::Register("value".to_owned());
+    let field = FieldKey::Register("value".into());
     vec![EntityCells {
         id: id(),
         fence: None,

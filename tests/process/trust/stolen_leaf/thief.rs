@@ -234,7 +234,7 @@ pub(super) fn entity_id(collection: Collection, key: &str) -> EntityId {
 }
 
 pub(super) fn value_cell(value: Value, dot: Dot, time: Timestamp) -> FieldCell {
-    register_cell(FieldKey::Register("value".to_owned()), value, dot, time)
+    register_cell(FieldKey::Register("value".into()), value, dot, time)
 }
 
 /// Returns a push that claims all writes up to that of `cells`.

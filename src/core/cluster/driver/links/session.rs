@@ -41,7 +41,7 @@ use crate::{
     transport::{AdmissionError, Connection, FrameError, LinkReceiver, Received, Role},
 };
 
-/// Maximum number of bytes of one link's received messages that are not stored yet. A larger frame
+/// Maximum number of bytes of one link's received messages that are not stored yet. A larger one
 /// reserves the whole amount.
 pub const MAX_ROOM_BYTES: usize = 17 * 1024 * 1024;
 
@@ -283,6 +283,7 @@ impl Sessions {
             {
                 receiver.offer(partial);
             }
+            let bytes = bytes.max(message.weight_of_cells());
             let permits = u32::try_from(bytes.min(MAX_ROOM_BYTES)).unwrap_or(u32::MAX);
             let Ok(of_link) = Arc::clone(&memory).acquire_many_owned(permits).await else {
                 return Ok(());

@@ -85,7 +85,7 @@ fn push_frames(
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::raw::{CausalContext, Seq};
+    use grapevine_crdt::raw::{CausalContext, FieldCell, FieldKey, Rank, Seq, Value};
     use grapevine_model::{Collection, EntityCells, EntityId};
     use grapevine_sync::Message;
 
@@ -105,6 +105,20 @@ mod tests {
                 cells: Vec::new(),
             }],
         }
+    }
+
+    #[test]
+    fn a_decoded_push_weighs_what_its_cells_would_without_sharing() {
+        let mut record = record(1, 1);
+        let field = FieldKey::Attribute("n".repeat(1_000).into());
+        let dot = Dot::new(record.replica, record.upto);
+        let seen = CausalContext::default();
+        let cell = FieldCell::new(field, Rank::default(), dot, seen, Value::Tombstone);
+        record.entities[0].cells = vec![cell; 100];
+        let frame = Frame::encode_push(Timestamp::ZERO, &[&record]).expect("the record fits");
+        let message: Message = grapevine_util::codec::decode(&frame.bytes()[4..]).expect("a push");
+        assert!(frame.bytes().len() < 10_000);
+        assert!(message.weight_of_cells() > 100_000);
     }
 
     #[test]

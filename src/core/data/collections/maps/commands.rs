@@ -217,7 +217,10 @@ fn reply(
     returns: ReturnPreference,
 ) -> (Mutation, Reply) {
     let after = cells.after(entity);
-    let map = Map::read(after, now_ms);
+    // A map with a deadline has something to clean up.
+    let is_needed =
+        is_new || returns == ReturnPreference::Representation || after.may_need_clean_up();
+    let map = is_needed.then(|| Map::read(after, now_ms)).flatten();
     let reply = Reply::Map {
         fields: (returns == ReturnPreference::Representation).then(|| {
             if after.is_large() {

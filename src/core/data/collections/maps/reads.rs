@@ -16,10 +16,10 @@ pub fn listed_entry(
     map: &Map<'_>,
     is_user: bool,
 ) -> Result<Vec<u8>, ServiceError> {
-    let mut entry = map_entry(signer, id, entity, map, map.to_json());
+    let mut entry = map_entry(signer, id, entity, map, map.to_response());
     if schemas.applies_to(id.key()) {
         // A damaged schema must not make its records unreadable.
-        let errors = schemas.errors(id.key(), &entry.fields.clone().into());
+        let errors = schemas.errors(id.key(), &map.to_json().into());
         entry.errors = errors.unwrap_or_default();
         entry.errors.truncate(MAX_REPORTED_ERRORS);
     }

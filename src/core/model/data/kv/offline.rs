@@ -39,42 +39,47 @@ impl OfflineOperation for Operation {
         let dot = context.dot;
         let bytes = self.0.as_deref();
         let now_ms = context.time.unix_ms();
-        apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
-            if bytes.is_some()
-                && edit.needs_entity(context)
-                && KeyValue::read(context.entity, now_ms).is_none()
-            {
-                return (Vec::new(), EditOutcome::Gone);
-            }
-            let map = OrMapView::new(context.entity);
-            let (mut cells, winner) = edit.write(&map, offline, context, |write| {
-                let winner =
-                    write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
-                let winner = winner.filter(|cell| cell.bytes() != bytes);
-                winner.map(|cell| (cell.rank.time(), cell.dot.replica))
-            });
-            if cells.iter().any(|cell| cell.field.attribute().is_none())
-                && let Some(clearing) = context.register_clearing()
-            {
-                cells.insert(0, clearing);
-            }
-            let outcome = match winner {
-                None if cells.is_empty() => EditOutcome::AlreadyThere,
-                None => EditOutcome::Applied(Vec::new()),
-                Some((time, replica)) => {
-                    let after = merged(offline.entity, &cells);
-                    let value = kv_json(&after, now_ms, MAX_WINNER_BYTES);
-                    EditOutcome::Lost(WinningEdit {
-                        field: "value".to_owned(),
-                        value: value.unwrap_or_default(),
-                        members: Vec::new(),
-                        at: Some(rfc3339(time)),
-                        by: Some(replica.to_string()),
-                    })
+        apply_once(
+            offline,
+            FieldKey::Attribute(edit.marker().into()),
+            dot,
+            || {
+                if bytes.is_some()
+                    && edit.needs_entity(context)
+                    && KeyValue::read(context.entity, now_ms).is_none()
+                {
+                    return (Vec::new(), EditOutcome::Gone);
                 }
-            };
-            (cells, outcome)
-        })
+                let map = OrMapView::new(context.entity);
+                let (mut cells, winner) = edit.write(&map, offline, context, |write| {
+                    let winner =
+                        write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
+                    let winner = winner.filter(|cell| cell.bytes() != bytes);
+                    winner.map(|cell| (cell.rank.time(), cell.dot.replica))
+                });
+                if cells.iter().any(|cell| cell.field.attribute().is_none())
+                    && let Some(clearing) = context.register_clearing()
+                {
+                    cells.insert(0, clearing);
+                }
+                let outcome = match winner {
+                    None if cells.is_empty() => EditOutcome::AlreadyThere,
+                    None => EditOutcome::Applied(Vec::new()),
+                    Some((time, replica)) => {
+                        let after = merged(offline.entity, &cells);
+                        let value = kv_json(&after, now_ms, MAX_WINNER_BYTES);
+                        EditOutcome::Lost(WinningEdit {
+                            field: "value".to_owned(),
+                            value: value.unwrap_or_default(),
+                            members: Vec::new(),
+                            at: Some(rfc3339(time)),
+                            by: Some(replica.to_string()),
+                        })
+                    }
+                };
+                (cells, outcome)
+            },
+        )
     }
 }
 

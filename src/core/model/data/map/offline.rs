@@ -83,52 +83,57 @@ impl OfflineOperation for Operation {
         let entity = context.entity;
         let dot = context.dot;
         let now_ms = context.time.unix_ms();
-        apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
-            let before = LazyOrMap::new(entity, now_ms);
-            let (cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
-                self.supersede(write, edit);
-                self.write(write, edit, context);
-            });
-            let cells = Mutation::from(cells);
-            let state = LazyOrMap::new(cells.after(entity), now_ms);
-            let mut after = self.view(&state);
-            let mut conflicts = MapConflicts::from_view(&after, now_ms);
-            if conflicts.has_hidden_creation(dot) {
-                // The result for an object depends on all its members.
-                after = state.partial(after.names(now_ms));
-                conflicts = MapConflicts::from_view(&after, now_ms);
-            }
-            let unremoved = self.unremoved_values(&after, now_ms);
-            if !unremoved.is_empty() && self.is_blind_removal(edit, context) {
-                return (Mutation::default(), EditOutcome::without_version());
-            }
-            let mut later: Vec<_> = conflicts
-                .iter()
-                .filter(|lost| lost.cell.dot == dot)
-                .map(|lost| winning_edit(&lost.path, lost.values().1))
-                .chain(unremoved)
-                .collect();
-            if edit.version.lacking(context.vector) > 0 {
-                // An object that seems removed may not have arrived yet.
-                later.retain(|winner| winner.at.is_some());
-            }
-            if cells.is_empty() && later.is_empty() {
-                return (Mutation::default(), EditOutcome::AlreadyThere);
-            }
-            let outcome = if later.is_empty() || after.exists(now_ms) {
-                EditOutcome::Applied(later)
-            } else {
-                EditOutcome::Hidden(later)
-            };
-            if cells.is_empty() {
-                // The edit cancels nothing, but it has a result, so it leaves its marker.
-                let touch = after.write(dot, context.time, now_ms).touch().finish();
-                return (touch.into(), outcome);
-            }
-            drop((conflicts, after));
-            drop(state);
-            (cells, outcome)
-        })
+        apply_once(
+            offline,
+            FieldKey::Attribute(edit.marker().into()),
+            dot,
+            || {
+                let before = LazyOrMap::new(entity, now_ms);
+                let (cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
+                    self.supersede(write, edit);
+                    self.write(write, edit, context);
+                });
+                let cells = Mutation::from(cells);
+                let state = LazyOrMap::new(cells.after(entity), now_ms);
+                let mut after = self.view(&state);
+                let mut conflicts = MapConflicts::from_view(&after, now_ms);
+                if conflicts.has_hidden_creation(dot) {
+                    // The result for an object depends on all its members.
+                    after = state.partial(after.names(now_ms));
+                    conflicts = MapConflicts::from_view(&after, now_ms);
+                }
+                let unremoved = self.unremoved_values(&after, now_ms);
+                if !unremoved.is_empty() && self.is_blind_removal(edit, context) {
+                    return (Mutation::default(), EditOutcome::without_version());
+                }
+                let mut later: Vec<_> = conflicts
+                    .iter()
+                    .filter(|lost| lost.cell.dot == dot)
+                    .map(|lost| winning_edit(&lost.path, lost.values().1))
+                    .chain(unremoved)
+                    .collect();
+                if edit.version.lacking(context.vector) > 0 {
+                    // An object that seems removed may not have arrived yet.
+                    later.retain(|winner| winner.at.is_some());
+                }
+                if cells.is_empty() && later.is_empty() {
+                    return (Mutation::default(), EditOutcome::AlreadyThere);
+                }
+                let outcome = if later.is_empty() || after.exists(now_ms) {
+                    EditOutcome::Applied(later)
+                } else {
+                    EditOutcome::Hidden(later)
+                };
+                if cells.is_empty() {
+                    // The edit cancels nothing, but it has a result, so it leaves its marker.
+                    let touch = after.write(dot, context.time, now_ms).touch().finish();
+                    return (touch.into(), outcome);
+                }
+                drop((conflicts, after));
+                drop(state);
+                (cells, outcome)
+            },
+        )
     }
 }
 

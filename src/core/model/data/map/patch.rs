@@ -308,6 +308,9 @@ impl<'a> PatchWriter<'_, 'a> {
 
 /// Cancels the member at `path` in the objects that were stored as a whole above it.
 fn cancel_in_replacements<'a>(write: &mut OrMapWrite<'a>, path: &Path<'_>, stored: &Tree<'a>) {
+    if path.is_field() {
+        return;
+    }
     let entries = stored.writes_at(path).into_iter().map(|write| write.entry);
     let above: Vec<_> = entries.filter(|entry| entry.path() != *path).collect();
     if !above.is_empty() {

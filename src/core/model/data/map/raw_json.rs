@@ -9,7 +9,7 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
-use super::value::JSON_FORMAT;
+use super::value::{BYTES_FORMAT, JSON_FORMAT};
 use crate::data::exact_json::RESERVED_NAME;
 
 /// The value of a field, for a response.
@@ -18,13 +18,25 @@ use crate::data::exact_json::RESERVED_NAME;
 pub enum FieldJson<'a> {
     /// An array or an object, as it is stored.
     Stored(&'a RawValue),
+    /// A text.
+    Text(&'a str),
     /// Any other value.
     Built(Value),
 }
 
+impl<'a> FieldJson<'a> {
+    /// Borrows a stored text, array or object.
+    pub(super) fn stored(encoded: &'a [u8]) -> Option<Self> {
+        match encoded {
+            [BYTES_FORMAT, bytes @ ..] => str::from_utf8(bytes).ok().map(Self::Text),
+            _ => checked_json(encoded).map(Self::Stored),
+        }
+    }
+}
+
 /// Returns the text of a stored array or object, if each client can parse it. A faulty peer can
 /// store any bytes.
-pub(super) fn checked_json(encoded: &[u8]) -> Option<&RawValue> {
+fn checked_json(encoded: &[u8]) -> Option<&RawValue> {
     let [JSON_FORMAT, json @ ..] = encoded else {
         return None;
     };

@@ -25,7 +25,7 @@ pub(super) const BASE64: &str = "$base64";
 /// The member of the JSON object that stands for a value which is stored as a whole.
 pub(super) const REPLACE: &str = "$replace";
 
-const BYTES_FORMAT: u8 = 1;
+pub(super) const BYTES_FORMAT: u8 = 1;
 pub(crate) const JSON_FORMAT: u8 = 2;
 /// The name of a user that a node has written. It reads like other bytes, but is never a conflict.
 const STAMP_FORMAT: u8 = 3;

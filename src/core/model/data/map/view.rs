@@ -7,7 +7,6 @@ use serde_json::{Map as Object, Value};
 
 use super::{
     Excerpt, FieldJson, FieldValue, MapConflicts,
-    raw_json::checked_json,
     tree::{Tree, field_value},
     value::is_stamp,
 };
@@ -130,12 +129,12 @@ impl<'a> Map<'a> {
     pub fn to_response(&self) -> BTreeMap<&'a str, FieldJson<'a>> {
         let map = self.state.whole();
         let stored = |name| {
-            let json = checked_json(
+            let json = FieldJson::stored(
                 map.get(name, self.now_ms)
                     .filter(|field| field.sum == 0)?
                     .bytes?,
             )?;
-            Tree::is_single_value(map, name, self.now_ms).then_some(FieldJson::Stored(json))
+            Tree::is_single_value(map, name, self.now_ms).then_some(json)
         };
         let built = |name| Some(FieldJson::Built(self.get(name)?.into_json()));
         let names = map.names(self.now_ms).into_iter();

@@ -27,7 +27,7 @@ pub(crate) const LONG_VALUES: TableDefinition<'static, PackKey, &'static [u8]> =
 pub(crate) const MAX_SHORT_BYTES: usize = 3 * 1_024;
 
 /// A longer value is compressed with zstd. Its pack has the length before compression.
-pub(crate) const MAX_PLAIN_BYTES: usize = 256 * 1_024;
+const MAX_PLAIN_BYTES: usize = 256 * 1_024;
 
 const COMPRESSION_LEVEL: i32 = 1;
 

@@ -10,7 +10,6 @@
 use std::{io::Read, ops::Range, path::Path};
 
 use grapevine_model::short_hash;
-use grapevine_util::codec;
 use uuid::Uuid;
 
 use crate::{StoreError, WalEntry};
@@ -22,7 +21,8 @@ const MAGIC: &[u8; 8] = b"GRAPEWAL";
 pub(crate) const DIRECTORY_FORMAT: u8 = 21;
 
 /// The format of 0.5.0. The later ones only add: compressed rows in 18, resets by pages in 19,
-/// masks that erase in 20, and in 21 rejoins that keep times, and the last deadline of a counter.
+/// masks that erase in 20, and in 21 rejoins that keep times, the last deadline of a counter, and
+/// cells that share their stamps.
 const OLDEST_FORMAT: u8 = 17;
 
 // The fields of the header of the file.
@@ -62,7 +62,7 @@ impl Record {
     }
 
     pub(crate) fn decode(&self) -> Result<WalEntry, StoreError> {
-        codec::decode(&self.bytes[RECORD_HEADER_BYTES..]).map_err(|source| StoreError::Row {
+        WalEntry::decode(&self.bytes[RECORD_HEADER_BYTES..]).map_err(|source| StoreError::Row {
             table: "wal.log",
             source,
         })
@@ -88,7 +88,7 @@ pub(crate) fn encode_record(
 ) -> Result<u128, StoreError> {
     record.clear();
     record.resize(RECORD_HEADER_BYTES, 0);
-    codec::encode_into(commit, record)?;
+    commit.encode_into(record)?;
     let length = u32::try_from(record.len()).map_err(|_| StoreError::Exhausted)?;
     record[MARKER].copy_from_slice(marker);
     record[NUMBER].copy_from_slice(&commit.number.to_be_bytes());

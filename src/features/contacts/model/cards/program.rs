@@ -77,7 +77,7 @@ impl Program {
         if !self.copies_cards() || !is_contact(entity) {
             return Ok(Cow::Borrowed(entity));
         }
-        let receipt = FieldKey::Attribute(self.receipt_attribute());
+        let receipt = FieldKey::Attribute(self.receipt_attribute().into());
         // A change of a membership writes these too.
         let mut hidden = vec![AUTHORS.to_owned(), TOUCHED.to_owned()];
         for membership in Membership::read_all(entity) {

@@ -28,7 +28,7 @@ const MARKER_PREFIX: &str = "author/";
 /// Adds `author` to the `cells` of one write to `entity`. Does nothing if there are no cells, or
 /// if the entity is not a contact.
 pub fn add_author(entity: &Entity, cells: &mut Vec<FieldCell>, author: &str) {
-    let kind = FieldKey::Attribute(KIND.to_owned());
+    let kind = FieldKey::Attribute(KIND.into());
     let is_contact = entity.field(&kind).is_none() && cells.iter().all(|cell| cell.field != kind);
     let Some(dot) = cells
         .first()
@@ -41,7 +41,7 @@ pub fn add_author(entity: &Entity, cells: &mut Vec<FieldCell>, author: &str) {
     let Some(rank) = values.map(|value| value.cell.rank).max() else {
         return cells.push(marker(dot, author));
     };
-    let key = FieldKey::Attribute(AUTHORS.to_owned());
+    let key = FieldKey::Attribute(AUTHORS.into());
     let others = entity.cells().filter(|(field, _)| **field != key);
     let in_use: BTreeSet<Dot> = others.map(|(_, cell)| cell.dot).collect();
     let mut authors = authors(entity);
@@ -106,7 +106,7 @@ fn authors(entity: &Entity) -> BTreeMap<Dot, String> {
 
 fn marker(dot: Dot, author: &str) -> FieldCell {
     FieldCell {
-        field: FieldKey::Attribute(format!("{MARKER_PREFIX}{author}")),
+        field: FieldKey::Attribute(format!("{MARKER_PREFIX}{author}").into()),
         cell: Cell {
             rank: Rank::default(),
             dot,

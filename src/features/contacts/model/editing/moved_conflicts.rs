@@ -68,7 +68,7 @@ impl LostValue {
     }
 
     fn key(&self) -> FieldKey {
-        FieldKey::Attribute(format!("{SINGLE_VALUE_PREFIX}{}", self.position().id()))
+        FieldKey::Attribute(format!("{SINGLE_VALUE_PREFIX}{}", self.position().id()).into())
     }
 
     pub(super) fn has_cell(&self, entity: &Entity) -> bool {

@@ -124,7 +124,7 @@ fn is_deleted_later(offline: &OfflineWrite<'_>, context: MergeContext<'_>) -> bo
 fn stamp<'a>(offline: &OfflineWrite<'_>, context: MergeContext<'a>) -> WriteStamp<'a> {
     WriteStamp {
         dot: context.dot,
-        time: offline.rank(&FieldKey::Attribute(NAME.to_owned())).time(),
+        time: offline.rank(&FieldKey::Attribute(NAME.into())).time(),
         // Fields that were collected under the same key must not come back.
         collected: Some(&context.frontier.vector),
         region: context.region.and_then(Region::from_name),
@@ -148,7 +148,7 @@ impl OfflineOperation for OfflineCreation {
         if !offline.entity.is_empty() {
             return self.operation.decide(edit, offline, context);
         }
-        let marker = FieldKey::Attribute(edit.marker());
+        let marker = FieldKey::Attribute(edit.marker().into());
         let result = apply_once(offline, marker, context.dot, || {
             let cells = self.contact.clone().finish(stamp(offline, context), None);
             (cells, EditOutcome::Applied(Vec::new()))
@@ -198,7 +198,7 @@ impl OfflineOperation for Operation {
         let dot = context.dot;
         let stamp = stamp(offline, context);
         let region = stamp.region;
-        let marker = FieldKey::Attribute(edit.marker());
+        let marker = FieldKey::Attribute(edit.marker().into());
         let is_repeated = offline.entity.field(&marker).is_some();
         if is_repeated && !matches!(self, Self::Delete) && is_deleted_online(offline.entity) {
             return (Mutation::default(), EditOutcome::Gone);

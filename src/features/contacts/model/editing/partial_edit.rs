@@ -42,7 +42,7 @@ impl PartialEdit {
         attribute: &str,
         offline: &OfflineWrite<'_>,
     ) -> (Value, CausalContext) {
-        let key = FieldKey::Attribute(attribute.to_owned());
+        let key = FieldKey::Attribute(attribute.into());
         let field = offline.entity.field(&key);
         let current = field.and_then(|field| decoded(attribute, field.winner().bytes()?));
         // A name without parts is stored as a deletion.

@@ -290,7 +290,7 @@ impl ContactPatch {
             any_set |= !is_removal;
             // `seen` cannot cover an own write that follows an unseen write of the same replica.
             // The edit must still win over it.
-            let key = FieldKey::Attribute(name.clone());
+            let key = FieldKey::Attribute(name.into());
             let stored = entity.field(&key).into_iter().flat_map(Field::cells);
             let own_ranks = stored
                 .filter(|cell| own.contains(&cell.dot))
@@ -324,7 +324,7 @@ impl ContactPatch {
         }
         if !cells.is_empty() && !any_set {
             // Tombstones are garbage-collected, so `touched` records the time of the edit.
-            let touched = FieldKey::Attribute(TOUCHED.to_owned());
+            let touched = FieldKey::Attribute(TOUCHED.into());
             let value = CellValue::Bytes(Vec::new());
             if let FieldOutcome::Written(cell) | FieldOutcome::Beaten(cell, _) =
                 offline.decide(touched, value, dot)

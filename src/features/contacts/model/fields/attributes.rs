@@ -74,7 +74,7 @@ pub(crate) fn is_contact(entity: &Entity) -> bool {
 
 /// Returns the field of the attribute `name`, also if it or the entity is deleted.
 pub(crate) fn stored_field<'a>(entity: &'a Entity, name: &str) -> Option<&'a Field> {
-    entity.field(&FieldKey::Attribute(name.to_owned()))
+    entity.field(&FieldKey::Attribute(name.into()))
 }
 
 /// Returns the text of the attribute `name`, if `entity` shows it.

@@ -226,7 +226,7 @@ pub fn assign_groups<E>(
     for mut added in added.collect::<Vec<_>>() {
         let (group, name) = find(&added_name(&added).unwrap_or_default())?;
         let (attribute, bytes) = Membership::in_group(entity, &group, name).encode();
-        let field = FieldKey::Attribute(attribute);
+        let field = FieldKey::Attribute(attribute.into());
         if field != added.field {
             added.cell.seen = entity.seen(&field);
         }

@@ -427,7 +427,7 @@ fn imported_values(entity: &Entity) -> Facts {
             .field(key)
             .map(|field| (field.winner().dot, field.winner().rank))
     };
-    let import = write_of(&FieldKey::Attribute(SOURCE.to_owned()));
+    let import = write_of(&FieldKey::Attribute(SOURCE.into()));
     let mut imported = entity.clone();
     imported.retain(|key, _| write_of(key) == import);
     let draft = read_draft(&imported).unwrap_or_default();

@@ -23,7 +23,7 @@ pub(super) fn padded(entity: &Entity) -> Entity {
     let tombstones: Vec<_> = (0..LARGE_ENTITY_FIELDS)
         .zip(prefixes.iter().cycle())
         .map(|(number, prefix)| {
-            let key = FieldKey::Attribute(format!("{prefix}={number}"));
+            let key = FieldKey::Attribute(format!("{prefix}={number}").into());
             marker(key, dot(0, 1), CausalContext::default())
         })
         .collect();
@@ -184,7 +184,7 @@ fn check_expiry_rows(entity: &Entity) {
 
 #[test]
 fn a_put_or_a_delete_frees_a_map_that_is_full_of_tombstones() {
-    let key = FieldKey::Attribute("=".repeat(9 * 1_024 * 1_024));
+    let key = FieldKey::Attribute("=".repeat(9 * 1_024 * 1_024).into());
     let full = merged(
         &Entity::default(),
         &[marker(key, dot(0, 1), CausalContext::default())],

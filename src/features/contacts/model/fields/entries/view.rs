@@ -91,7 +91,7 @@ pub(crate) fn editable<'a>(entity: &'a Entity, entries: &[Entry<'_>]) -> Cow<'a,
         view.merge_cell(FieldCell { field, cell });
     };
     for entry in entries {
-        let key = FieldKey::Attribute(entry.attribute.to_owned());
+        let key = FieldKey::Attribute(entry.attribute.into());
         let value = entry.value();
         for cell in entry.merged_cells() {
             insert(key.clone(), cell, value.as_deref());
@@ -103,7 +103,7 @@ pub(crate) fn editable<'a>(entity: &'a Entity, entries: &[Entry<'_>]) -> Cow<'a,
         // view visible, and is no attribute.
         let hidden = entry.twins.iter().flat_map(|twin| twin.field.cells());
         for (index, cell) in hidden.enumerate() {
-            let key = FieldKey::Register(format!("{}/{index}", entry.attribute));
+            let key = FieldKey::Register(format!("{}/{index}", entry.attribute).into());
             insert(key, cell, None);
         }
     }

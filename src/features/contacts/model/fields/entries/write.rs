@@ -81,7 +81,7 @@ fn delete_twins(entries: &[Entry<'_>], cells: &mut Vec<FieldCell>) {
             continue;
         };
         for twin in &entry.twins {
-            let field = FieldKey::Attribute(twin.attribute.to_owned());
+            let field = FieldKey::Attribute(twin.attribute.into());
             if let Some(written) = cells.iter_mut().find(|cell| cell.field == field) {
                 // The view does not have the cells that this one replaces.
                 written.cell.seen.merge(&twin.field.seen());
@@ -182,7 +182,7 @@ fn mark_addition(entity: &Entity, cells: &[FieldCell]) -> Option<FieldCell> {
         // The field has concurrent cells already.
         return None;
     };
-    let field = FieldKey::Attribute(CREATED.to_owned());
+    let field = FieldKey::Attribute(CREATED.into());
     let cell = Cell {
         dot: cells.first()?.cell.dot,
         seen,

@@ -1,4 +1,4 @@
-//! Compressed rows of entities are short, and mean the same as plain ones.
+//! The rows of entities are short, and mean the same as those of earlier releases.
 
 use std::{convert::Infallible, error::Error, fs, path::Path};
 
@@ -14,12 +14,12 @@ use super::{
     offline::findings,
 };
 use crate::{
-    RowValue, Table, WriteMode, compact,
+    RowValue, StoreError, StoredEntity, Table, WriteMode, compact,
     files::{
         memtable::Memtable,
         wal::format::{DIRECTORY_FORMAT, encode_header, parse_header},
     },
-    row_format::{decode_entity, encode_entity, plain_length, stored_hash},
+    row_format::{decode_entity, plain_length, stored_hash},
 };
 
 const REPLICA: ReplicaId = ReplicaId::from_bytes(*b"no byte repeats.");
@@ -38,40 +38,62 @@ fn record(values: &[Vec<u8>]) -> Entity {
     entity
 }
 
-fn plain_row(hash: u128, entity: &Entity) -> Vec<u8> {
+/// Returns the row that 0.5.0 has written.
+pub(super) fn plain_row(hash: u128, entity: &Entity) -> Vec<u8> {
     let entity = codec::encode(entity).expect("the entity can be encoded");
     [&[1], &hash.to_be_bytes()[..], &entity].concat()
 }
 
+/// Returns the row that 0.6.0 to 0.8.0 have written.
+fn compressed_row(hash: u128, entity: &Entity) -> Vec<u8> {
+    let block = lz4_flex::block::compress_prepend_size(&plain_row(hash, entity)[17..]);
+    [&[2], &hash.to_be_bytes()[..], &block].concat()
+}
+
+fn stored(entity: &Entity) -> Result<StoredEntity, StoreError> {
+    let id = EntityId::new(Collection::Maps, "key").expect("the key is valid");
+    StoredEntity::new(&id, entity, None).map(|(stored, _)| stored)
+}
+
 #[test]
-fn the_metadata_of_a_write_is_stored_once() -> TestResult {
+fn the_stamp_of_a_write_is_stored_once() -> TestResult {
     let row_of = |fields| {
         let values: Vec<_> = (0..fields).map(|number| vec![number]).collect();
-        encode_entity(1, &record(&values))
+        stored(&record(&values))?.encode()
     };
-    // A field has a name of three bytes, and a value of one.
-    let field_bytes = (row_of(20)?.len() - row_of(10)?.len()) / 10;
-    assert!(field_bytes <= 12, "{field_bytes}");
+    // A field has a name of four bytes, a value of one, their lengths, and its flags.
+    assert_eq!(row_of(30)?.len() - row_of(20)?.len(), 10 * 8);
     Ok(())
 }
 
 #[test]
-fn a_compressed_row_fills_the_memtable_as_much_as_the_write_ahead_log() -> TestResult {
-    let row = encode_entity(1, &record(&vec![vec![b' '; 50_000]; 4]))?;
-    assert!(row.len() < 2_000);
+fn a_row_with_a_long_text_is_compressed() -> TestResult {
+    let text = b"The pump is repaired. ".repeat(100);
+    let entity = record(&[vec![1], vec![2], text]);
+    let row = stored(&entity)?.encode()?;
+    assert!(row.len() < 300, "{}", row.len());
+    assert_eq!(decode_entity(&row)?.entity, entity);
+    Ok(())
+}
+
+#[test]
+fn a_row_fills_the_memtable_with_its_plain_length() -> TestResult {
+    let stored = stored(&record(&vec![vec![7]; 100]))?;
+    let row = stored.encode()?;
+    assert!(row.len() < stored.row_bytes / 4);
     let memtable = Memtable::default();
     let key = (Table::Entities, vec![0, 0]);
     memtable.put(vec![(key, Some(RowValue::Bytes(row)))], 1);
-    assert!(memtable.bytes() > 200_000);
+    assert!(memtable.bytes() > stored.row_bytes);
     Ok(())
 }
 
 #[test]
 fn a_compressed_row_with_a_wrong_length_is_refused() -> TestResult {
-    let row = encode_entity(1, &record(&vec![vec![7]; 5]))?;
+    let row = compressed_row(1, &record(&vec![vec![7]; 5]));
     let length = u32::from_le_bytes(row[17..21].try_into()?);
     for wrong in [0, length - 1, length + 1, u32::MAX] {
-        let mut row = row.to_vec();
+        let mut row = row.clone();
         row[17..21].copy_from_slice(&wrong.to_le_bytes());
         assert!(decode_entity(&row).is_err(), "{wrong}");
     }
@@ -80,15 +102,14 @@ fn a_compressed_row_with_a_wrong_length_is_refused() -> TestResult {
 
 proptest! {
     #[test]
-    fn a_row_means_the_same_as_its_plain_form(
-        hash: u128,
-        values in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 0..20),
+    fn a_row_means_the_same_in_each_format(
+        values in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..20),
     ) {
         let entity = record(&values);
+        let new = stored(&entity)?;
+        let hash = new.hash;
         let plain = plain_row(hash, &entity);
-        let row = encode_entity(hash, &entity)?;
-        prop_assert!(row.len() <= plain.len());
-        for row in [&row[..], &plain] {
+        for row in [&new.encode()?[..], &compressed_row(hash, &entity), &plain] {
             let stored = decode_entity(row)?;
             prop_assert_eq!((stored.hash, stored.row_bytes), (hash, plain.len()));
             prop_assert_eq!((stored_hash(row), plain_length(row)), (hash, plain.len()));
