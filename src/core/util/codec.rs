@@ -1,5 +1,6 @@
 //! The encoding of stored rows and of sync messages: bincode 2.0.1 with serde, always with a size
-//! limit. Forwarded commands and hints use CBOR instead, because they contain JSON values.
+//! limit. Forwarded commands and hints use CBOR instead, because they contain JSON values. Lists of
+//! cells have a shorter encoding of their own, in the model's `cell_codec`.
 //!
 //! bincode gets no more releases, so its version is pinned. Golden vectors in `crdt/tests` and
 //! `tests` record the bytes, so that a compatible replacement stays possible. No other module uses
